@@ -34,6 +34,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -136,12 +137,11 @@ func (s *Store) Check(ctx context.Context) error {
 	return nil
 }
 
-type scanFunc func(dest ...any) error
+type scanFunc = sqlrows.Scan
 
 // rows runs the named statement in the transaction of ctx and passes every row to the callback
-// each. After the callback returns an error, rows discards the remaining rows, so that the
-// statement finishes before the next one starts.
-func (s *Store) rows(ctx context.Context, name string, args []any, each func(scanFunc) error) (err error) {
+// each; see [sqlrows.Each].
+func (s *Store) rows(ctx context.Context, name string, args []any, each func(scanFunc) error) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
@@ -153,14 +153,7 @@ func (s *Store) rows(ctx context.Context, name string, args []any, each func(sca
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	var first error
-	for rows.Next() {
-		if first == nil {
-			first = each(rows.Scan)
-		}
-	}
-	return errors.Join(first, rows.Err())
+	return sqlrows.Each(rows, each)
 }
 
 // own runs fn in a new, short transaction, ignoring any transaction in ctx. Table scans are disabled

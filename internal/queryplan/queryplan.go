@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -189,7 +190,7 @@ func (p *Planner) Dropped(err error) bool {
 	return true
 }
 
-func (p *Planner) row(ctx context.Context, statement string, args []any, dest ...any) (err error) {
+func (p *Planner) row(ctx context.Context, statement string, args []any, dest ...any) error {
 	query := p.work.Look
 	switch conn, err := p.work.StoreConn(ctx); {
 	case err == nil:
@@ -201,11 +202,5 @@ func (p *Planner) row(ctx context.Context, statement string, args []any, dest ..
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := rows.Scan(dest...); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+	return sqlrows.Each(rows, func(scan sqlrows.Scan) error { return scan(dest...) })
 }
