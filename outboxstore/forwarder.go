@@ -3,20 +3,39 @@ package outboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
+
+// Source is the outbox interface that a [Forwarder] uses. [Store] and [Memory] implement it. See
+// [Store] for the documentation of each method.
+//
+// A wrapper must pass on the contexts that it receives, because they carry the forwarder's
+// [TopicFilter] and the paused topics. If Claim returns rows of an excluded or paused topic, the
+// forwarder releases them unpublished and logs a warning.
+//
+// A wrapper that changes a [Claimed] or a [Rejection] should change a copy instead of building a new
+// value. Otherwise unclassified errors count toward the default limit of 5 rejections, as they do
+// with a Source that does not wrap a store.
+//
+// A Source that does not wrap a store supports pauses if it has a method like [Store.Pauses].
+type Source interface {
+	Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error)
+	Complete(ctx context.Context, leases []Lease, keep bool) (int, error)
+	Release(ctx context.Context, releases []Release) (int, error)
+	Renew(ctx context.Context, leases []Lease, lease time.Duration) (int, error)
+	Reject(ctx context.Context, rejections []Rejection) (int, error)
+	Wake() <-chan struct{}
+}
 
 // Forwarder publishes committed outbox messages to a broker. It publishes each message at least
 // once, always with the message's original ID.
@@ -170,56 +189,3 @@ func followers(items []*item) []*item {
 	}
 	return lane
 }
-
-// fields returns the log fields of a row. Never add the payload or the lease token to them.
-func (f *Forwarder) fields(c Claimed) watermill.LogFields {
-	return watermill.LogFields{
-		"topic": c.Envelope.Topic, f.subject.label: f.subject.of(c), "message_uuid": c.Envelope.Message.UUID,
-		"source": c.Envelope.Source, "seq": c.Lease.Seq, "attempt": c.Attempt, "rejections": c.Rejections,
-	}
-}
-
-// count increments counter for the row's topic or consumer.
-func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
-	counter.Add(context.Background(), 1, f.subject.of(c))
-}
-
-// measure records the duration of a publish call. After a successful call, it also records the lag
-// since the message became due.
-func (f *Forwarder) measure(it *item, err error) {
-	ctx, of := context.Background(), f.subject.of(it.claimed)
-	if !f.metrics.Timed(ctx) {
-		return
-	}
-	f.metrics.Publish.Since(ctx, it.started, of)
-	if err == nil {
-		f.metrics.Lag.Since(ctx, it.due, of)
-	}
-}
-
-// brief truncates an external error to 512 bytes for logging.
-func brief(err error) error {
-	const bound = 512
-	if text := err.Error(); len(text) > bound {
-		return fmt.Errorf("%s", inbox.Clean(text, bound))
-	}
-	return err
-}
-
-// item is a row that this process has leased.
-type item struct {
-	claimed Claimed
-	bytes   int64     // size of payload and metadata when it was claimed
-	due     time.Time // when the row became due, on the local clock
-	until   time.Time // the earliest time at which the lease can expire, on the local clock
-	before  int64     // the session's count of published rows when this row was claimed
-	started time.Time // when publishing began; zero unless the row is being published
-	behind  []*item   // the later rows with the same ordering key
-	tried   bool      // publishing has begun under this lease
-	done    bool      // published, failed, released, lost, or blocked by a failed row
-
-	unclaimed bool // released by [session.unclaim]
-}
-
-// waits reports whether the row is still queued for publishing.
-func (it *item) waits() bool { return !it.done && it.started.IsZero() }

@@ -4,14 +4,16 @@ import (
 	"context"
 	"iter"
 	"maps"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // fetch claims rows and queues them for the workers until ctx is canceled.
@@ -131,90 +133,122 @@ func distinctKeys(items []*item) int {
 	return len(keys)
 }
 
-// gathering is how long the forwarder waits for more publish results, so that it can record several
-// in one database transaction. This saves commits, which dominate the cost of a small write.
-const gathering = 50 * time.Millisecond
+// watchedQueue is an inbox queue whose store watches the database on the forwarder's behalf.
+type watchedQueue interface {
+	// Watch calls notified for each notification, and wake when the queue may have due rows for
+	// another reason, until stop is called. If polled is true, the store also polls for the queue, so
+	// an idle forwarder does not have to.
+	Watch(ctx context.Context, notified, wake func()) (stop func(), polled bool)
+}
 
-// write records publish results in the table until ctx is canceled. It collects results for up to
-// 50 ms ([gathering]) and writes them together. It skips that wait if no publish call is in
-// progress, because the next row of an ordering key cannot be claimed until the previous row's
-// result is recorded.
-func (r *run) write(ctx context.Context) {
-	var trouble trouble
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.changed:
-		}
-		for end := time.Now().Add(gathering); ctx.Err() == nil && r.gathers(); {
-			if left := time.Until(end); left > 0 {
-				timeutil.Sleep(ctx, left, r.changed, r.quiet)
-			} else {
-				break
-			}
-		}
-		for r.pending() && ctx.Err() == nil {
-			if err := r.flush(ctx); err != nil {
-				timeutil.Sleep(ctx, trouble.failed(r.f, logOutcomeWriteFailed, err))
-			} else {
-				trouble.over(r.f, logOutcomeWriteRecovered)
-			}
+// recheckAfter is the time from the last notification to one more claim. The claim that directly
+// follows a notification may resume an earlier scan, and then skips backdated or replayed rows. By
+// this time, the scan's marks have expired; see [cursor.FullEvery].
+const recheckAfter = cursor.FullEvery * 5 / 4
+
+// watch makes the commits of other processes wake the forwarder, until stop is called.
+func (r *run) watch(ctx context.Context) (stop func()) {
+	recheck := time.AfterFunc(math.MaxInt64, r.again.signal)
+	unsubscribe := r.subscribe(ctx, func() {
+		r.again.signal()
+		recheck.Reset(recheckAfter)
+	})
+	return func() { unsubscribe(); recheck.Stop() }
+}
+
+// subscribe calls notified for each notification about the forwarder's queue, until stop is called.
+func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
+	if queue, ok := r.f.source.(watchedQueue); ok && r.f.subject.consumer != "" {
+		stop, r.polled = queue.Watch(ctx, notified, r.again.signal)
+		return stop
+	}
+	store, ok := r.f.source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
+	if !ok || store.UnitOfWork() == nil {
+		return func() {}
+	}
+	w := notify.Watcher{Queue: notify.Outbox, Wake: notified, Poll: notified, Logger: r.f.cfg.Logger}
+	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
+		w.Local = r.f.source.Wake()
+	}
+	return notify.Of(store.UnitOfWork()).Watch(uow.Detach(ctx), w)
+}
+
+// quickPolls is the number of polls that follow a claim that found rows. Their interval doubles
+// from Poll/16.
+const quickPolls = 4
+
+// pollAfter returns the time until the next poll, after the given number of claims without rows.
+func (r *run) pollAfter(empty int) time.Duration {
+	if r.polled && empty >= quickPolls {
+		return math.MaxInt64
+	}
+	return outage.Backoff(max(r.f.cfg.Poll>>quickPolls, time.Millisecond), r.f.cfg.Poll, empty)
+}
+
+// peers are the outbox forwarders that are running on the same store. The store's wake channel
+// delivers each signal to only one of them, which passes it on to the others.
+type peers struct {
+	mu    sync.Mutex
+	wakes []wake
+}
+
+// peersByStore holds the peers of each store that has a running forwarder. A store is identified by
+// its wake channel, which a wrapper shares with the store that it wraps.
+var peersByStore = struct {
+	sync.Mutex
+	m map[<-chan struct{}]*peers
+}{m: map[<-chan struct{}]*peers{}}
+
+// joinPeers adds the session to the peers of its store until leave is called.
+func (s *session) joinPeers() (leave func()) {
+	if s.f.subject.consumer != "" { // an inbox queue has its own wake channel
+		return func() {}
+	}
+	store := s.f.source.Wake()
+	if store == nil {
+		return func() {}
+	}
+	peersByStore.Lock()
+	defer peersByStore.Unlock()
+	if peersByStore.m[store] == nil {
+		peersByStore.m[store] = &peers{}
+	}
+	p := peersByStore.m[store]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s.peers, p.wakes = p, append(p.wakes, s.again)
+	return func() {
+		peersByStore.Lock()
+		defer peersByStore.Unlock()
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.wakes = slices.DeleteFunc(p.wakes, func(w wake) bool { return w == s.again }); len(p.wakes) == 0 {
+			delete(peersByStore.m, store)
 		}
 	}
 }
 
-// gathers reports whether to wait for more publish results before writing them to the table. That
-// is the case while workers are publishing, few published rows are buffered (see [refill]), and the
-// forwarder is not stopping.
-func (r *run) gathers() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.active > 0 && len(r.out.complete) < r.f.refill.minWrite && !r.stopping
-}
-
-// keep renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
-// it retries after Lease/8.
-func (r *run) keep(ctx context.Context) {
-	cfg := r.f.cfg
-	wait := cfg.Lease / 4
-	var trouble trouble
-	for {
-		if timeutil.Sleep(ctx, wait); ctx.Err() != nil {
-			return
-		}
-		r.judgeLate()
-		if err := r.renew(ctx); err != nil {
-			trouble.failed(r.f, logLeaseRenewalFailed, err)
-			wait = cfg.Lease / 8
-		} else {
-			trouble.over(r.f, logLeaseRenewalRecovered)
-			wait = cfg.Lease / 4
+// wakePeers makes the other forwarders of the store claim early.
+func (s *session) wakePeers() {
+	if s.peers == nil {
+		return
+	}
+	s.peers.mu.Lock()
+	defer s.peers.mu.Unlock()
+	for _, w := range s.peers.wakes {
+		if w != s.again {
+			w.signal()
 		}
 	}
 }
 
-// databasePause is the maximum backoff while the database is unavailable. It is short so that work
-// resumes quickly after a failover.
-const databasePause = 5 * time.Second
-
-// trouble counts consecutive failures of one database operation. To limit logging during a long
-// outage, only the first five failures and then every sixth are logged. At the maximum backoff,
-// that is about twice a minute.
-type trouble int
-
-func (t *trouble) failed(f *Forwarder, line logline.Error, err error) (pause time.Duration) {
-	high := min(databasePause, f.cfg.MaxPause)
-	pause = outage.Backoff(min(time.Second, high), high, int(*t))
-	if *t++; *t <= 5 || *t%6 == 0 {
-		f.logError(line, brief(err), watermill.LogFields{"failures": int(*t), "pause": pause.String()})
+// awaitRows waits until new rows may be due, for at most d.
+func (s *session) awaitRows(ctx context.Context, d time.Duration) {
+	select {
+	case <-s.f.source.Wake():
+		s.wakePeers()
+	case <-s.again:
+	case <-time.After(d):
+	case <-ctx.Done():
 	}
-	return pause
-}
-
-func (t *trouble) over(f *Forwarder, line logline.Info) {
-	if *t > 0 {
-		f.logInfo(line, watermill.LogFields{"failures": int(*t)})
-	}
-	*t = 0
 }

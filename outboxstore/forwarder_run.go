@@ -2,13 +2,14 @@ package outboxstore
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"runtime/debug"
 	"sync"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
 // Run publishes messages until ctx is canceled. If the database or the broker is unavailable, Run
@@ -101,100 +102,6 @@ type run struct {
 	panicking      any
 }
 
-// worker publishes queued entries until the queue is closed. If the publisher panics, worker stops
-// Run.
-func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
-	returned := false
-	defer func() {
-		if returned {
-			return
-		}
-		p := recover()
-		if p == nil {
-			p = errors.New("outboxstore: the publisher called runtime.Goexit")
-		}
-		r.f.logError(logForwarderPanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
-		r.mu.Lock()
-		if r.panicking == nil {
-			r.panicking = p
-		}
-		r.stopping = true
-		r.mu.Unlock()
-		stop()
-	}()
-	for rows := range r.queue {
-		if len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.joins(rows[0]) {
-			r.group(publishing, rows)
-		} else {
-			r.lane(publishing, rows)
-		}
-		if !r.keepWorker() {
-			break
-		}
-	}
-	returned = true
-}
-
-// lane publishes rows one at a time, in order, and stops at the first failure. The rows usually
-// share an ordering key.
-func (r *run) lane(publishing context.Context, lane []*item) {
-	r.begin()
-	defer r.end()
-	for len(lane) > 0 {
-		if r.mustStop() {
-			r.giveBack(lane)
-			return
-		}
-		if !r.one(publishing, lane) {
-			return
-		}
-		lane = lane[1:]
-	}
-}
-
-// begin records that a worker has taken a list of rows from the queue. The worker must call
-// [run.end] when it is done with them.
-func (r *run) begin() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.queued--
-	r.active++
-}
-
-func (r *run) end() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.active--; r.active == 0 {
-		r.quiet.signal()
-		if r.queued == 0 {
-			r.conclude()
-		}
-	}
-}
-
-func (r *run) mustStop() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.stopping || r.broker.Down()
-}
-
-// enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
-// the hundreds and the garbage collector scans every goroutine's stack.
-func (r *run) enqueue(ctx context.Context, items []*item) {
-	entries := r.entries(items)
-	r.mu.Lock()
-	r.queued += len(entries)
-	r.startWorkers()
-	r.mu.Unlock()
-	for _, rows := range entries {
-		select {
-		case r.queue <- rows:
-		case <-ctx.Done(): // the queue can fill with rows whose leases expired while all workers were stuck
-			r.giveBack(rows)
-		}
-	}
-}
-
 // stopQueue closes the queue and releases the rows in it. Each worker exits after its current
 // publish call.
 func (r *run) stopQueue() {
@@ -242,4 +149,29 @@ func (r *run) panicValue() any {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.panicking
+}
+
+// databasePause is the maximum backoff while the database is unavailable. It is short so that work
+// resumes quickly after a failover.
+const databasePause = 5 * time.Second
+
+// trouble counts consecutive failures of one database operation. To limit logging during a long
+// outage, only the first five failures and then every sixth are logged. At the maximum backoff,
+// that is about twice a minute.
+type trouble int
+
+func (t *trouble) failed(f *Forwarder, line logline.Error, err error) (pause time.Duration) {
+	high := min(databasePause, f.cfg.MaxPause)
+	pause = outage.Backoff(min(time.Second, high), high, int(*t))
+	if *t++; *t <= 5 || *t%6 == 0 {
+		f.logError(line, brief(err), watermill.LogFields{"failures": int(*t), "pause": pause.String()})
+	}
+	return pause
+}
+
+func (t *trouble) over(f *Forwarder, line logline.Info) {
+	if *t > 0 {
+		f.logInfo(line, watermill.LogFields{"failures": int(*t)})
+	}
+	*t = 0
 }

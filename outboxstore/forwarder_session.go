@@ -9,6 +9,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
+// item is a row that this process has leased.
+type item struct {
+	claimed Claimed
+	bytes   int64     // size of payload and metadata when it was claimed
+	due     time.Time // when the row became due, on the local clock
+	until   time.Time // the earliest time at which the lease can expire, on the local clock
+	before  int64     // the session's count of published rows when this row was claimed
+	started time.Time // when publishing began; zero unless the row is being published
+	behind  []*item   // the later rows with the same ordering key
+	tried   bool      // publishing has begun under this lease
+	done    bool      // published, failed, released, lost, or blocked by a failed row
+
+	unclaimed bool // released by [session.unclaim]
+}
+
+// waits reports whether the row is still queued for publishing.
+func (it *item) waits() bool { return !it.done && it.started.IsZero() }
+
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
 type session struct {

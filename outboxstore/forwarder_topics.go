@@ -1,12 +1,19 @@
 package outboxstore
 
 import (
+	"context"
 	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -73,4 +80,206 @@ func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
 		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": c.Envelope.Topic})
 	}
 	return true
+}
+
+// pausedTopics tracks the pauses that apply to one forwarder; see [Store.Pause]. It reports no
+// pauses until it has a store, which is always the case for an inbox queue.
+type pausedTopics struct {
+	topics  storage.TopicFilter // ForwarderConfig.Topics
+	logger  watermill.LoggerAdapter
+	cache   atomic.Pointer[pauses.Cache]
+	mu      sync.Mutex // serializes updates of last, so that each change is logged once
+	last    atomic.Pointer[pauseState]
+	claimed atomic.Pointer[pauseState] // the state that the last claim used
+}
+
+// pauseState is a snapshot of the cache, applied to the forwarder's topics. It is immutable.
+type pauseState struct {
+	names    []string            // the pauses that match a topic of the forwarder
+	filter   storage.TopicFilter // the forwarder's topics, without the paused ones
+	snapshot *pauses.Snapshot    // nil before the first read
+}
+
+func newPausedTopics(cfg ForwarderConfig) *pausedTopics {
+	p := &pausedTopics{topics: cfg.Topics.filter(), logger: cfg.Logger}
+	p.last.Store(&pauseState{filter: p.topics})
+	p.claimed.Store(p.last.Load())
+	return p
+}
+
+// use makes p read the pauses of store, unless p already has a store.
+func (p *pausedTopics) use(store pauses.Source) { p.cache.CompareAndSwap(nil, pauses.NewCache(store)) }
+
+// cached returns the last state, and whether it can be used without a query.
+func (p *pausedTopics) cached() (state *pauseState, usable bool) {
+	if state = p.last.Load(); state.snapshot == nil {
+		return state, p.cache.Load() == nil
+	}
+	return state, state.snapshot.Usable()
+}
+
+// current returns the pauses, and reads them if the last state has expired.
+func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
+	if state, usable := p.cached(); usable {
+		return state, nil
+	}
+	cache := p.cache.Load()
+	if _, err := cache.Usable(uow.Detach(ctx)); err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before, snapshot := p.last.Load(), cache.Last() // read under the lock, so that no state replaces a newer one
+	if snapshot == before.snapshot {
+		return before, nil
+	}
+	state := &pauseState{snapshot: snapshot}
+	for _, name := range snapshot.Names {
+		// This also skips an invalid name, which only another program can have stored.
+		if !p.topics.And(storage.OnlyTopics(name)).None() {
+			state.names = append(state.names, name)
+		}
+	}
+	state.filter = p.topics.And(storage.ExceptTopics(state.names...))
+	p.logChanges(before, state)
+	p.last.Store(state)
+	return state, nil
+}
+
+func (p *pausedTopics) logChanges(before, after *pauseState) {
+	if err := after.snapshot.Unsupported; err != nil && (before.snapshot == nil || before.snapshot.Unsupported == nil) {
+		logPausesUnreadable.Log(p.logger, watermill.LogFields{"cause": err.Error()})
+	}
+	for _, name := range after.names {
+		if !slices.Contains(before.names, name) {
+			logTopicPaused.Log(p.logger, watermill.LogFields{"topic": name})
+		}
+	}
+	for _, name := range before.names {
+		if !slices.Contains(after.names, name) {
+			logTopicResumed.Log(p.logger, watermill.LogFields{"topic": name})
+		}
+	}
+}
+
+// pauses reports whether the row's topic is paused.
+func (s *pauseState) pauses(it *item) bool {
+	return len(s.names) > 0 && !s.filter.Selects(it.claimed.Envelope.Topic)
+}
+
+// claimRows calls the source's Claim method for the topics that are not paused.
+func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest) ([]Claimed, *pauseState, error) {
+	p := f.paused
+	state, err := p.current(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	opts := storage.ClaimOptions{Filter: state.filter}
+	if f.subject.consumer == "" && p.cache.Load() == nil {
+		opts.Unpaused = p.adopt
+	}
+	if before := p.claimed.Load().filter; before != state.filter {
+		opts.FormerFilter = &before
+	}
+	claimed, err := f.source.Claim(storage.WithOptions(ctx, opts), request)
+	if err != nil {
+		return nil, nil, err
+	}
+	if state.snapshot == nil {
+		state = p.last.Load() // the store may have called adopt
+	}
+	p.claimed.Store(state)
+	return claimed, state, nil
+}
+
+// adopt makes p read the pauses of store, and returns the topics that are not paused. If a wrapper
+// hides the store's Pauses method, the store calls adopt during the forwarder's first claim.
+func (p *pausedTopics) adopt(ctx context.Context, store pauses.Source) (storage.TopicFilter, error) {
+	p.use(store)
+	state, err := p.current(ctx)
+	if err != nil {
+		return storage.TopicFilter{}, err
+	}
+	return state.filter, nil
+}
+
+// paused reports whether the row must not be published because its topic is paused, or because the
+// pauses have expired and cannot be read. It then releases the affected rows.
+func (s *session) paused(it *item) bool {
+	state, usable := s.f.paused.cached()
+	if !usable {
+		s.mu.Lock()
+		waits := it.waits()
+		s.mu.Unlock()
+		if !waits { // during a database outage, do not repeat the query for each released row
+			return true
+		}
+		var err error
+		if state, err = s.f.paused.current(s.ending); err != nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.pauseErr = err
+			s.unclaim(func(*item) bool { return true })
+			return true
+		}
+	}
+	if !state.pauses(it) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if it.waits() {
+		s.unclaim(state.pauses)
+	}
+	return true
+}
+
+// unclaim releases the queued rows that match, and the later rows of their ordering keys. Their
+// claims are not counted as attempts. The caller must hold s.mu.
+func (s *session) unclaim(match func(*item) bool) {
+	first := map[string]int64{} // the first matching row of each ordering key
+	from := func(it *item) int64 {
+		if seq, found := first[it.claimed.Envelope.OrderingKey]; found {
+			return seq
+		}
+		return math.MaxInt64
+	}
+	for seq, it := range s.held {
+		if key := it.claimed.Envelope.OrderingKey; key != "" && it.waits() && match(it) {
+			first[key] = min(from(it), seq)
+		}
+	}
+	for seq, it := range s.held {
+		if it.waits() && (match(it) || seq > from(it)) {
+			it.done, it.unclaimed = true, true
+			s.out.unclaim = append(s.out.unclaim, Release{Lease: it.claimed.Lease})
+			s.changed.signal()
+		}
+	}
+}
+
+// watchPauses applies pauses and resumes while the forwarder is not claiming, until ctx is canceled.
+// It queries the database only while a topic is paused or rows are leased.
+func (r *run) watchPauses(ctx context.Context) {
+	p := r.f.paused
+	for timeutil.Sleep(ctx, pauses.MaxAge/2) {
+		r.mu.Lock()
+		idle := len(r.held) == 0
+		r.mu.Unlock()
+		if idle && len(p.claimed.Load().names) == 0 && len(p.last.Load().names) == 0 {
+			continue
+		}
+		state, err := p.current(ctx)
+		if err != nil {
+			continue // the next claim logs the error
+		}
+		if len(state.names) > 0 {
+			r.mu.Lock()
+			r.unclaim(state.pauses)
+			r.mu.Unlock()
+		}
+		if state.filter != p.claimed.Load().filter {
+			r.again.signal()
+		}
+	}
 }

@@ -1,12 +1,166 @@
 package outboxstore
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
+
+// enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
+// the hundreds and the garbage collector scans every goroutine's stack.
+func (r *run) enqueue(ctx context.Context, items []*item) {
+	entries := r.entries(items)
+	r.mu.Lock()
+	r.queued += len(entries)
+	r.startWorkers()
+	r.mu.Unlock()
+	for _, rows := range entries {
+		select {
+		case r.queue <- rows:
+		case <-ctx.Done(): // the queue can fill with rows whose leases expired while all workers were stuck
+			r.giveBack(rows)
+		}
+	}
+}
+
+// worker publishes queued entries until the queue is closed. If the publisher panics, worker stops
+// Run.
+func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
+	returned := false
+	defer func() {
+		if returned {
+			return
+		}
+		p := recover()
+		if p == nil {
+			p = errors.New("outboxstore: the publisher called runtime.Goexit")
+		}
+		r.f.logError(logForwarderPanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
+		r.mu.Lock()
+		if r.panicking == nil {
+			r.panicking = p
+		}
+		r.stopping = true
+		r.mu.Unlock()
+		stop()
+	}()
+	for rows := range r.queue {
+		if len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.joins(rows[0]) {
+			r.group(publishing, rows)
+		} else {
+			r.lane(publishing, rows)
+		}
+		if !r.keepWorker() {
+			break
+		}
+	}
+	returned = true
+}
+
+// lane publishes rows one at a time, in order, and stops at the first failure. The rows usually
+// share an ordering key.
+func (r *run) lane(publishing context.Context, lane []*item) {
+	r.begin()
+	defer r.end()
+	for len(lane) > 0 {
+		if r.mustStop() {
+			r.giveBack(lane)
+			return
+		}
+		if !r.one(publishing, lane) {
+			return
+		}
+		lane = lane[1:]
+	}
+}
+
+// begin records that a worker has taken a list of rows from the queue. The worker must call
+// [run.end] when it is done with them.
+func (r *run) begin() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.queued--
+	r.active++
+}
+
+func (r *run) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.active--; r.active == 0 {
+		r.quiet.signal()
+		if r.queued == 0 {
+			r.conclude()
+		}
+	}
+}
+
+func (r *run) mustStop() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stopping || r.broker.Down()
+}
+
+// entries splits claimed rows into entries for the worker queue. An entry contains the rows of one
+// ordering key, a group of rows for an [EachPublisher], or a single row.
+func (r *run) entries(items []*item) (entries [][]*item) {
+	type kind struct{ ordering, topic string }
+	growing := map[kind]int{} // index of the entry that is currently being filled
+	for _, it := range items {
+		k, most := kind{ordering: it.claimed.Envelope.OrderingKey}, len(items)
+		if k.ordering == "" {
+			k.topic, most = it.claimed.Envelope.Topic, 1
+			if r.joins(it) {
+				most = groupSize
+			}
+		}
+		if at, found := growing[k]; found && len(entries[at]) < most {
+			entries[at] = append(entries[at], it)
+			continue
+		}
+		if most > 1 {
+			growing[k] = len(entries)
+		}
+		entries = append(entries, []*item{it})
+	}
+	return r.cutLast(entries)
+}
+
+// cutLast moves rows that may be causing a broker outage to the end of the worker queue, so that
+// other rows are published first. It selects the entries (lists of rows) whose first row has failed
+// with [ErrUnavailable] at least twice. It merges them into one final entry, ordered from fewest to
+// most failures.
+func (r *run) cutLast(entries [][]*item) [][]*item {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	penalty := func(entry []*item) int { return r.broker.Penalty(entry[0].claimed.Lease.Seq) }
+	var last [][]*item
+	entries = slices.DeleteFunc(entries, func(entry []*item) bool {
+		if penalty(entry) == 0 {
+			return false
+		}
+		last = append(last, entry)
+		return true
+	})
+	if len(last) == 0 {
+		return entries
+	}
+	slices.SortStableFunc(last, func(a, b []*item) int { return penalty(a) - penalty(b) })
+	return append(entries, slices.Concat(last...))
+}
+
+// joins reports whether a row can share a PublishEach call with other rows. A row that is being
+// retried cannot, unless only [ErrBusy] delayed it. The row may have made the publisher panic, and
+// a panic in a shared call cannot be attributed to one row.
+func (r *run) joins(it *item) bool {
+	return r.f.each != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
+}
 
 // If [ForwarderConfig.Workers] is not set, the number of workers varies between these limits.
 const (

@@ -8,7 +8,71 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
+
+// gathering is how long the forwarder waits for more publish results, so that it can record several
+// in one database transaction. This saves commits, which dominate the cost of a small write.
+const gathering = 50 * time.Millisecond
+
+// write records publish results in the table until ctx is canceled. It collects results for up to
+// 50 ms ([gathering]) and writes them together. It skips that wait if no publish call is in
+// progress, because the next row of an ordering key cannot be claimed until the previous row's
+// result is recorded.
+func (r *run) write(ctx context.Context) {
+	var trouble trouble
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.changed:
+		}
+		for end := time.Now().Add(gathering); ctx.Err() == nil && r.gathers(); {
+			if left := time.Until(end); left > 0 {
+				timeutil.Sleep(ctx, left, r.changed, r.quiet)
+			} else {
+				break
+			}
+		}
+		for r.pending() && ctx.Err() == nil {
+			if err := r.flush(ctx); err != nil {
+				timeutil.Sleep(ctx, trouble.failed(r.f, logOutcomeWriteFailed, err))
+			} else {
+				trouble.over(r.f, logOutcomeWriteRecovered)
+			}
+		}
+	}
+}
+
+// gathers reports whether to wait for more publish results before writing them to the table. That
+// is the case while workers are publishing, few published rows are buffered (see [refill]), and the
+// forwarder is not stopping.
+func (r *run) gathers() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.active > 0 && len(r.out.complete) < r.f.refill.minWrite && !r.stopping
+}
+
+// keep renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
+// it retries after Lease/8.
+func (r *run) keep(ctx context.Context) {
+	cfg := r.f.cfg
+	wait := cfg.Lease / 4
+	var trouble trouble
+	for {
+		if timeutil.Sleep(ctx, wait); ctx.Err() != nil {
+			return
+		}
+		r.judgeLate()
+		if err := r.renew(ctx); err != nil {
+			trouble.failed(r.f, logLeaseRenewalFailed, err)
+			wait = cfg.Lease / 8
+		} else {
+			trouble.over(r.f, logLeaseRenewalRecovered)
+			wait = cfg.Lease / 4
+		}
+	}
+}
 
 // outcomes buffers the row updates that the forwarder has not written to the table yet: rows to
 // mark as published, rejections to count, and leases to release.

@@ -123,6 +123,32 @@ var (
 	}
 )
 
+var (
+	logTopicPaused = logline.Info{
+		Event:   "outbox_topic_paused",
+		Message: "Outbox topic is paused",
+		Detail:  "The topic's messages stay in the outbox until it is resumed.",
+	}
+	logTopicResumed = logline.Info{
+		Event:   "outbox_topic_resumed",
+		Message: "Outbox topic is resumed",
+		Detail:  "The topic's messages are published again, unless another pause matches it.",
+	}
+	logPausesUnreadable = logline.Risk{
+		Event:   "outbox_pauses_unreadable",
+		Message: "WARNING: forwarder cannot read the paused topics",
+		Detail:  "The forwarder keeps publishing, and ignores pauses until it can read them.",
+		Remedy:  "Follow the advice in the field cause. No restart is needed.",
+	}
+)
+
+var logFilterIgnored = logline.Info{
+	Event:   "outbox_filter_ignored",
+	Message: "WARNING: outbox source ignores the topic filter",
+	Detail:  "A custom Source claimed messages of an excluded topic. The forwarder releases them unpublished. A backlog of such messages can block the selected topics.",
+	Remedy:  "If the Source wraps a store, pass the context of Claim to that store. Otherwise use a separate outbox for each publisher.",
+}
+
 // variant returns the event and message of an outbox log line as s logs them. For an inbox queue,
 // the prefixes "outbox" and "Outbox" become "inbox" and "Inbox".
 func (s subject) variant(event, message string) (string, string) {

@@ -1,12 +1,115 @@
 package outboxstore
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
+
+// Claim leases the oldest due rows. See [Store.Claim].
+func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, error) {
+	if err := request.validate(); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
+		return nil, err
+	}
+	ctx, opts := storage.TakeOptions[storage.ClaimOptions](ctx)
+	filter, err := opts.Topics(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now, receipt := time.Now(), rand.Text()
+	due := m.due(now, request.PerKey, opts.Limits, filter)
+	due = due[:min(request.Limit, len(due))]
+	claimed := make([]Claimed, len(due))
+	var total int64
+	for i, row := range due {
+		row.state, row.owner, row.receipt, row.until = Leased, request.Owner, receipt, now.Add(request.Lease)
+		row.attempt++
+		claimed[i] = Claimed{
+			Lease: Lease{Seq: row.seq, Receipt: receipt}, Envelope: row.envelope.copy(),
+			Attempt: row.attempt, Rejections: row.rejections, Until: row.until, unclassified: row.unclassified,
+		}
+		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
+		if total += claimed[i].storedBytes; total >= request.MaxBytes {
+			return claimed[:i+1], nil
+		}
+	}
+	return claimed, nil
+}
+
+// due returns the rows that can be leased, in claim order. The caller must hold m.mu.
+func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
+	claimable := func(row *memoryRow) bool {
+		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
+		if !free || row.staged != nil || row.lock != nil {
+			return false
+		}
+		limit, limited := limits[row.envelope.OrderingKey]
+		withinLimit := !limited || row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due))
+		return withinLimit && filter.Selects(row.envelope.Topic)
+	}
+	type candidate struct {
+		row   *memoryRow
+		since time.Time
+	}
+	var candidates []candidate
+	var keyed []*memoryRow
+	for _, row := range m.rows {
+		if row.envelope.OrderingKey == "" {
+			if claimable(row) {
+				candidates = append(candidates, candidate{row, row.due})
+			}
+			continue
+		}
+		// Include leased rows even while a handler's open transaction has locked them. They cannot
+		// be claimed, but they still block the later rows of their ordering key.
+		if row.staged == nil && row.state == Pending || row.state == Leased {
+			keyed = append(keyed, row)
+		}
+	}
+	slices.SortFunc(keyed, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
+
+	type lane struct {
+		rows   int
+		closed bool      // a row of this key cannot be claimed, so later rows cannot be either
+		since  time.Time // the latest due time so far
+	}
+	lanes := map[string]*lane{}
+	for _, row := range keyed {
+		key := row.envelope.OrderingKey
+		l := lanes[key]
+		if l == nil {
+			l = &lane{}
+			lanes[key] = l
+		}
+		l.closed = l.closed || l.rows == perKey || !claimable(row)
+		if l.closed {
+			continue
+		}
+		l.rows++
+		if row.due.After(l.since) {
+			l.since = row.due
+		}
+		candidates = append(candidates, candidate{row, l.since})
+	}
+	slices.SortFunc(candidates, func(a, b candidate) int {
+		return cmp.Or(a.since.Compare(b.since), cmp.Compare(a.row.seq, b.row.seq))
+	})
+	due := make([]*memoryRow, len(candidates))
+	for i, c := range candidates {
+		due[i] = c.row
+	}
+	return due
+}
 
 // Complete marks leased rows as published. See [Store.Complete].
 func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, error) {

@@ -1,26 +1,3 @@
-// Package outboxstore implements the transactional outbox. Messages are stored in the same
-// transaction as the application's writes, and are published after that transaction commits.
-//
-//	err := work.Do(ctx, func(ctx context.Context) error {
-//		// The application's database writes go here, in the same transaction.
-//		placed := message.NewMessageWithContext(ctx, watermill.NewULID(), payload)
-//		return outbox.Publisher().Publish("orders_placed", placed)
-//	})
-//
-// [New] creates an outbox in a database. [NewMemory] creates an in-memory outbox for unit tests.
-//
-// [Store.Publisher] returns a message.Publisher that inserts each message in the unit of work (the
-// transaction) carried by the message's context. [Store.Append] also inserts messages, and reports
-// which of them were duplicates.
-//
-// A [Forwarder] publishes committed messages. It leases rows, passes them to the broker's publisher
-// outside any transaction, and records the outcomes. Messages are published at least once, and
-// messages with the same ordering key are published in order. The router runs a forwarder
-// automatically. A program without a router creates one with [NewForwarder].
-//
-// A message that the broker rejects too often becomes dead (a dead letter). Operators manage dead
-// messages with [Store.List], [Store.Requeue], [Store.Edit] and [Store.Discard]. [Store.Find]
-// reports the state of a message, and [Store.Purge] deletes rows whose retention has expired.
 package outboxstore
 
 import (
@@ -32,6 +9,10 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
@@ -201,3 +182,50 @@ func (s *Store) settle(ctx, abort context.Context, fn func(ctx context.Context) 
 }
 
 var errNoAnswerAtEnd = errors.New("the database did not respond before the forwarder's shutdown deadline")
+
+// exec runs the named statement in the transaction of ctx and returns the number of affected rows.
+func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {
+	conn, err := s.work.StoreConn(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return conn.Exec(ctx, s.sql[name], args...)
+}
+
+// optionalFeatures holds the features that need the tables of migration 3 or 7. Its fields are nil in an
+// inbox queue.
+type optionalFeatures struct {
+	history *activity.History
+	states  *msgstate.Reader
+
+	pauses  *pauses.Table
+	cancel  *optional.Feature
+	erase   *optional.Feature
+	sweeper *optional.Sweeper
+
+	unclassified        *optional.Feature
+	unclassifiedSweeper *optional.Sweeper
+}
+
+func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
+	return optionalFeatures{
+		history: activity.NewHistory(work, optional.Outbox),
+		states:  msgstate.NewReader(work, optional.Outbox),
+
+		pauses:  pauses.NewTable(work, optional.Outbox),
+		cancel:  optional.New(work, "outbox_cancel.sql"),
+		erase:   optional.New(work, "outbox_erase.sql"),
+		sweeper: new(optional.Sweeper),
+
+		unclassified:        optional.New(work, "outbox_unclassified.sql"),
+		unclassifiedSweeper: new(optional.Sweeper),
+	}
+}
+
+// validateOutbox is like Validate, but also fails for an inbox queue.
+func (s *Store) validateOutbox() error {
+	if err := s.Validate(); err != nil || s.queue == nil {
+		return err
+	}
+	return fmt.Errorf("outboxstore: %w for an inbox queue; call the method of the inbox store", errors.ErrUnsupported)
+}

@@ -3,6 +3,7 @@ package outboxstore
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -51,4 +52,58 @@ func (s *Store) queueName() string {
 		return notify.Outbox
 	}
 	return *s.queue
+}
+
+// wakeAfterCommit wakes this store's forwarders after the transaction commits. It also rewinds the
+// claim scan to the earliest time in due, the due times of the new rows, so that the next claim
+// does not skip a backdated row. updates run before the wake-up.
+func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
+	if len(due) == 0 {
+		return nil
+	}
+	earliest := slices.Min(due)
+	updates = append(s.rewindFiltered(envelopes, earliest), updates...)
+	return s.afterCommit(ctx, func() {
+		s.cursors.Rewind(earliest)
+		for _, update := range updates {
+			update()
+		}
+	})
+}
+
+// rewindKeys returns a function that makes the next claims find the new rows that have an ordering
+// key. Call it after the commit.
+func (s *Store) rewindKeys(results []Result) func() {
+	isNew := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
+	first := slices.IndexFunc(results, isNew) // sequence numbers follow the order of the envelopes
+	if first < 0 {
+		return func() {}
+	}
+	seq := results[first].Seq
+	return func() { s.cursors.RewindKeys(seq) }
+}
+
+// rewindFiltered returns the functions that make filtered claims find the appended envelopes. Call
+// them after the commit. earliest is their earliest due time.
+func (s *Store) rewindFiltered(envelopes []Envelope, earliest int64) (updates []func()) {
+	for _, scan := range s.cursors.Filtered() {
+		var keys []string
+		unkeyed := false
+		for i := range envelopes {
+			switch e := &envelopes[i]; {
+			case !scan.Selects(e.Topic):
+			case e.OrderingKey == "":
+				unkeyed = true
+			default:
+				keys = append(keys, e.OrderingKey)
+			}
+		}
+		if unkeyed {
+			updates = append(updates, func() { scan.Rewind(earliest) })
+		}
+		if len(keys) > 0 {
+			updates = append(updates, func() { scan.Enqueue(keys) })
+		}
+	}
+	return updates
 }

@@ -1,0 +1,297 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	internal "github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/transport"
+)
+
+// Subscriber is a Watermill subscriber that delivers a consumer's stored messages: accepted
+// messages, delayed retries and replayed messages. Delivery is at least once. With the inbox
+// middleware, each message's database writes commit exactly once.
+//
+// Messages with the same ordering key are delivered one at a time, in order. Other messages are
+// delivered concurrently. Any number of subscribers, in any number of processes, can serve one
+// consumer. A Subscriber is safe for concurrent use.
+//
+// A Subscriber delivers nothing while its consumer is paused; see [Store.Pause].
+//
+// Each message is claimed under a lease. With the inbox middleware, the first statement of the
+// handler's transaction marks an accepted message as processed. That locks the row against other
+// claims until the transaction ends, and a delivery that has lost its lease cannot commit. Without
+// the middleware, an ack completes the message if the lease is still held.
+type Subscriber struct {
+	inherited
+	store Acceptor
+	cfg   SubscriberConfig
+
+	closing  *closing
+	mu       sync.Mutex // synchronizes Subscribe and Close
+	sessions sync.WaitGroup
+}
+
+type inherited = internal.Inherited
+
+// closing is a context that Close cancels.
+type closing struct {
+	context.Context
+	end context.CancelFunc
+}
+
+// ErrClosed is returned by Subscribe after Close.
+var ErrClosed = errors.New("inboxstore: the subscriber is closed")
+
+// NewSubscriber returns a subscriber for the stored messages in store. It starts no goroutines. It
+// returns all configuration problems joined in one error.
+func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
+	cfg.setDefaults()
+	if err := errors.Join(cfg.validate(), checkStore(store, "subscriber")); err != nil {
+		return nil, err
+	}
+	ctx, end := context.WithCancel(context.Background())
+	s := &Subscriber{store: store, cfg: cfg, closing: &closing{ctx, end}}
+	s.inherited = internal.Inherit(s.TransportProperties(""))
+	return s, nil
+}
+
+// Subscribe delivers a consumer's stored messages until ctx is canceled or Close is called. The
+// meaning of topic depends on [SubscriberConfig.Consumer]:
+//   - If Consumer is empty, topic names the consumer, and all of its messages are delivered.
+//   - Otherwise, topic filters the retried and replayed messages that came from a broker. Messages
+//     that Accept stored are delivered regardless of their topic.
+//
+// When the subscription ends, no more messages are delivered. Messages that are being handled have
+// [SubscriberConfig.CloseTimeout] to finish, and the other claimed messages are released. The
+// channel is then closed.
+func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	if s == nil || s.closing == nil {
+		return nil, errors.New("inboxstore: the subscriber is nil; check the error of inboxstore.NewSubscriber")
+	}
+	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: s.cfg.Consumer, Handler: topic})
+	if topic = storedTopic(topic); s.cfg.Consumer == "" {
+		topic = ""
+	}
+	if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing.Err() != nil {
+		return nil, ErrClosed
+	}
+	plan, interrupt, routerPauses := internal.InboxPlanIn(ctx), internal.InterruptIn(ctx), internal.PausesIn(ctx)
+	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
+	out := make(chan *message.Message)
+	places := make(chan struct{}, s.cfg.Workers)
+	queues := map[string]outboxstore.Source{consumer: s.store.openQueue(consumer)}
+	var retries *listener
+	if queue := s.store.openRetries(consumer, topic); queue != nil {
+		queues[rowformat.RetryQueue(consumer)] = queue
+		retries = &listener{consumer: consumer, topic: topic, queue: queue, logger: s.cfg.Logger}
+		context.AfterFunc(ctx, s.store.listeners().add(retries))
+	}
+	var running sync.WaitGroup
+	paused := pausesOf(s.store, routerPauses)
+	for name, queue := range queues {
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), places: places, out: out, pauses: paused, plan: plan}
+		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
+		cfg := s.cfg.forwarder()
+		if name != consumer {
+			cfg = s.cfg.waiting()
+		}
+		forwarder, err := outboxstore.NewConsumer(s.watch(name, pausable{d.source, s.store, consumer, paused}, routerPauses), consumer, d.deliver, cfg)
+		if err != nil { // both queues share their settings, so this fails before any forwarder starts
+			cancel()
+			return nil, err
+		}
+		run := forwarder.Run
+		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
+			run = driver.Adopt(ctx, name, func(ctx context.Context) (int, error) {
+				if q, ok := queue.(retryQueue); ok {
+					q.WakeUp() // search all due times
+				}
+				return forwarder.RunOnce(ctx)
+			})
+		}
+		running.Go(func() {
+			if err := run(ctx); err != nil {
+				logSubscriptionOutcomesUnsaved.Log(s.cfg.Logger, err, watermill.LogFields{"consumer": consumer})
+			}
+			d.open.Wait()
+		})
+	}
+	stopAlarms := alarmsOf(s.store, consumer).subscribe()
+	s.sessions.Go(func() {
+		defer cancel()
+		defer context.AfterFunc(s.closing, cancel)()
+		defer context.AfterFunc(interrupt, cancel)() // a wrapper may have detached ctx
+		running.Wait()
+		stopAlarms()
+		close(out)
+	})
+	return out, nil
+}
+
+// TransportProperties implements [transport.Describer]. The subscriber itself keeps the order of each ordering key.
+func (*Subscriber) TransportProperties(string) transport.Properties {
+	return transport.Properties{Ordering: transport.Unordered, Nack: transport.NackRequeues}
+}
+
+// Close ends all subscriptions and waits for them to finish. It can be called more than once.
+func (s *Subscriber) Close() error {
+	if s == nil || s.closing == nil {
+		return nil
+	}
+	s.mu.Lock()
+	s.closing.end()
+	s.mu.Unlock()
+	s.sessions.Wait()
+	return nil
+}
+
+// SubscriberConfig configures a [Subscriber]. The zero value uses all defaults.
+type SubscriberConfig struct {
+	// Consumer is the consumer whose messages are delivered. The messages are deduplicated under
+	// this name, regardless of the handler's name.
+	//
+	// Defaults to the topic that is passed to [Subscriber.Subscribe].
+	Consumer string
+	// Workers is the maximum number of concurrent deliveries per subscription, from 1 to 10,000.
+	// Use few workers on SQLite, which allows only one writer at a time.
+	//
+	// Defaults to 8.
+	Workers int
+	// Batch is the claim size: the maximum number of messages that one query leases, from 1 to
+	// 10,000. A subscription can lease up to 2×Batch accepted messages plus 2×Batch retries at a
+	// time. Other processes cannot claim those messages meanwhile.
+	//
+	// Defaults to 50.
+	Batch int
+	// BatchBytes limits the size of one claim in bytes; see
+	// [outboxstore.ForwarderConfig.BatchBytes].
+	//
+	// Defaults to 16 MiB.
+	BatchBytes int64
+	// Poll is the maximum interval between polls for due messages, such as those that other
+	// processes have stored without a notification. The interval is shorter while messages are
+	// arriving. Subscriptions with the same store and interval share one poll.
+	//
+	// Defaults to 1 second.
+	Poll time.Duration
+	// Lease is how long a claim on a message lasts unless it is renewed. The subscriber renews it
+	// after a quarter of this time. It must be at least 100 milliseconds.
+	//
+	// Defaults to 1 minute.
+	Lease time.Duration
+	// HandleTimeout limits one delivery of a message that Accept stored. When it expires, the
+	// message's context is canceled. It does not apply to delayed retries of messages that came
+	// from a broker.
+	//
+	// Defaults to 30 minutes.
+	HandleTimeout time.Duration
+	// MinRetry and MaxRetry set the exponential backoff after a nack. The delay starts at MinRetry
+	// and doubles up to MaxRetry, with ±20% jitter, and never exceeds MaxRetry.
+	//
+	// They default to 1 second and 5 minutes.
+	MinRetry, MaxRetry time.Duration
+	// CloseTimeout is the graceful shutdown timeout: how long messages that are being handled can
+	// continue after the subscription ends. It never extends router.Config.CloseTimeout.
+	//
+	// Defaults to 30 seconds.
+	CloseTimeout time.Duration
+	// Logger receives the subscriber's log lines. Payloads are never logged.
+	//
+	// By default, only warnings about an unsafe setup are logged, with [log/slog].
+	Logger watermill.LoggerAdapter
+	// MeterProvider receives the watermill_inbox.stored.* metrics.
+	//
+	// Defaults to OpenTelemetry's global provider.
+	MeterProvider metric.MeterProvider
+}
+
+func (c *SubscriberConfig) setDefaults() {
+	if c.Workers == 0 {
+		c.Workers = 8
+	}
+	if c.Batch == 0 {
+		c.Batch = 50
+	}
+	for field, value := range map[*time.Duration]time.Duration{
+		&c.Poll: time.Second, &c.Lease: time.Minute, &c.HandleTimeout: 30 * time.Minute, &c.CloseTimeout: 30 * time.Second,
+		&c.MinRetry: time.Second, &c.MaxRetry: 5 * time.Minute,
+	} {
+		if *field == 0 {
+			*field = value
+		}
+	}
+	if c.Logger == nil {
+		c.Logger = logline.Unset{}
+	}
+}
+
+func (c SubscriberConfig) validate() error {
+	var errs []error
+	fault := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("inboxstore: SubscriberConfig."+format, args...))
+	}
+	if c.Consumer != "" {
+		if err := checkConsumers([]Envelope{{Consumer: c.Consumer}}); err != nil {
+			fault("Consumer: %w", err)
+		}
+	}
+	if c.BatchBytes < 0 {
+		fault("BatchBytes is %d; use at least 1", c.BatchBytes)
+	}
+	for field, n := range map[string]int{"Workers": c.Workers, "Batch": c.Batch} {
+		if n < 1 || n > 10_000 {
+			fault("%s is %d; use 1 to 10000", field, n)
+		}
+	}
+	for _, d := range []struct {
+		field        string
+		value, least time.Duration
+	}{
+		{"Poll", c.Poll, time.Millisecond}, {"Lease", c.Lease, 100 * time.Millisecond}, {"HandleTimeout", c.HandleTimeout, time.Millisecond},
+		{"MinRetry", c.MinRetry, time.Millisecond}, {"MaxRetry", c.MaxRetry, c.MinRetry}, {"CloseTimeout", c.CloseTimeout, time.Millisecond},
+	} {
+		if d.value < d.least {
+			fault("%s is %s; use at least %s", d.field, d.value, d.least)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// waiting returns the settings for delivering from the retry queue, with no handler timeout and a
+// longer interval for its own polls. They can be rare because a timer wakes the subscriber for each
+// retry that this process schedules.
+func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
+	cfg := c.forwarder()
+	cfg.Poll = 3 * c.Poll
+	cfg.PublishTimeout = math.MaxInt64
+	return cfg
+}
+
+// forwarder returns the settings for the outboxstore.Forwarder that a subscription reuses to claim
+// and deliver stored messages. MaxRejections is very high so that the forwarder does not mark a
+// nacked message as dead. The middleware around the handler counts the attempts and makes that
+// decision.
+func (c SubscriberConfig) forwarder() outboxstore.ForwarderConfig {
+	return outboxstore.ForwarderConfig{
+		Batch: c.Batch, BatchBytes: c.BatchBytes, Workers: c.Workers, Poll: c.Poll, Lease: c.Lease, PublishTimeout: c.HandleTimeout, DrainTimeout: c.CloseTimeout,
+		MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxRejections: 1_000_000, Logger: c.Logger, MeterProvider: c.MeterProvider,
+	}
+}

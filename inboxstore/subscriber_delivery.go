@@ -1,0 +1,351 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// deliveries sends the messages of one queue (accepted messages or retries) to a subscription's
+// channel.
+type deliveries struct {
+	consumer string
+	queue    string // the consumer's own queue or its retry queue
+	source   *source
+	timeout  time.Duration   // SubscriberConfig.HandleTimeout, for accepted messages
+	ending   context.Context // canceled when the subscription ends
+	overdue  <-chan struct{} // closed when the router stops waiting for handlers
+	places   chan struct{}   // limits the concurrent deliveries of both queues
+	out      chan *message.Message
+	pauses   *pauses.Cache
+	plan     func() transport.InboxPlan
+	open     sync.WaitGroup
+
+	// See [deliveries.start].
+	fenced      atomic.Bool   // the handler's middlewares record the start
+	starting    chan struct{} // limits the concurrent starts until answered is closed
+	answered    chan struct{}
+	firstAnswer sync.Once
+}
+
+var (
+	// errNacked is used in place of the handler's error, which a subscriber does not see.
+	errNacked     = errors.New("the delivery was nacked")
+	errOtherTopic = errors.New("the subscription claimed a retry from a topic that it does not subscribe to; add the claim_bounded statement to the custom SQL dialect so that claims filter by topic")
+
+	// These errors wrap context.Canceled so that the outboxstore.Forwarder that runs the
+	// subscription counts no failed attempt. It also releases its leases on later messages with the
+	// same ordering key.
+	errEnding = fmt.Errorf("the subscription is closing: %w", context.Canceled)
+	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
+)
+
+// deliver sends one message to the subscription's channel and waits for its ack or nack.
+func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
+	d.open.Add(1)
+	defer d.open.Done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	held, state := d.prepare(ctx, msg, row)
+	if held.retry && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
+		return outboxstore.Rejected(errOtherTopic)
+	}
+	queued := time.Now()
+	if !held.retry {
+		state.Stored.Deadline = queued.Add(d.timeout)
+	}
+	select {
+	case d.places <- struct{}{}:
+		defer func() { <-d.places }()
+	case <-d.ending.Done():
+		return errEnding
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if d.pauses.Paused(ctx, d.consumer) {
+		return errPaused
+	}
+	plan := d.plan()
+	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
+		return err
+	}
+	var withdrawn atomic.Bool
+	if plan.StartsLate {
+		state.Stored.Start = sync.OnceValue(func() error {
+			err := d.start(ctx, held)
+			withdrawn.Store(errors.Is(err, errWithdrawn))
+			return err
+		})
+	} else if err := d.start(ctx, held); err != nil {
+		return err
+	}
+	// HandleTimeout also runs while the message waits for a free worker. If that wait took a tenth
+	// of the timeout or more, the handler does not get its full time, so a timeout counts as an
+	// interruption instead of a failure.
+	waited := time.Since(queued)
+	state.Stored.TimedOut = func() bool {
+		prompt := waited+time.Duration(state.Stored.Waited.Load()) < d.timeout/10
+		return prompt && ctx.Err() != nil && d.ending.Err() == nil
+	}
+	select {
+	case d.out <- msg:
+	case <-d.ending.Done():
+		return errEnding
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	acked := d.answer(ctx, msg)
+	defer d.firstAnswer.Do(func() { close(d.answered) })
+	switch {
+	case held.hasTransitioned():
+		return errFailed
+	case withdrawn.Load():
+		return errWithdrawn
+	case acked:
+		d.noteFence(held, state)
+		return d.acknowledged(held, state, row)
+	case state.Pause.Nacked.Load():
+		return errPaused
+	case d.ending.Err() != nil:
+		return errEnding
+	}
+	return outboxstore.Rejected(errNacked)
+}
+
+// prepare restores msg to the form in which it was stored, and sets its delivery context.
+func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed) (*claim, *delivery.Delivery) {
+	e, origin := row.Envelope, rowformat.Decode(d.queue, msg)
+	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+	held := d.source.hold(&claim{
+		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
+		failedBefore: row.Rejections > 0, acked: msg.Acked(),
+	})
+	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
+		key.Claim = held
+	}
+	state := &delivery.Delivery{
+		Context:  inbox.WithKeyOf(introspect.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
+		Message:  msg,
+		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
+		Stored:   &delivery.Stored{Origin: origin, Key: key, Claim: held, Retry: held.retry || row.Attempt > 1},
+	}
+	if len(msg.Payload) > 0 {
+		state.Original.Payload = e.Message.Payload // msg has a copy
+	}
+	msg.SetContext(state)
+	if !origin.Broker { // a broker's message had no envelope on its first delivery
+		e.Topic, e.Message = "", nil
+		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
+	}
+	return held, state
+}
+
+// answer waits until msg is acked or nacked, and reports whether it was acked. It also returns
+// false once ctx is done and the subscription has ended. Either one alone does not end the wait.
+// The router's close timeout always ends it.
+func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bool) {
+	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
+		select {
+		case <-msg.Acked():
+			return true
+		case <-msg.Nacked():
+			return false
+		case <-done:
+		case <-d.overdue:
+			<-d.ending.Done()
+		}
+	}
+	select {
+	case <-msg.Acked(): // the select above does not prefer an ack
+		return true
+	default:
+		return false
+	}
+}
+
+// acknowledged handles the ack of a message that the inbox delivered. If a middleware acked it
+// although the handler failed, the message is marked as dead. A nil result tells the caller to
+// complete the message: mark its row as processed or, in the retry queue, delete it.
+func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row outboxstore.Claimed) error {
+	if held.isSettled() {
+		return nil
+	}
+	outcome, cause := state.Outcome()
+	// The outcome is unknown if the application calls TryBegin itself instead of using the inbox
+	// middlewares. Treat a rolled-back transaction as a failure of the handler.
+	if outcome == delivery.Unknown && held.rolledBack() {
+		outcome = delivery.Failed
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), settleTimeout)
+	defer cancel()
+	store, key := d.source.store, held.key
+	var err error
+	switch {
+	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
+		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
+		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
+			reason = "the retry was acked before the inbox middlewares and the handler ran; if a subscriber decorator drops the message, apply that decorator only to the broker's subscriber, not to the inbox subscriber"
+		}
+		if cause != nil {
+			reason += ": " + cause.Error()
+		}
+		ctx = delivery.WithDetails(ctx, delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID})
+		err = store.lifecycle().Bury(ctx, inbox.Dead{
+			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: row.Envelope.Topic,
+			Payload: state.Original.Payload, Metadata: state.Original.Metadata, Error: reason, Attempts: row.Rejections + 1,
+		})
+		if err == nil {
+			return errFailed
+		}
+	case outcome == delivery.Filtered && !held.retry:
+		err = store.completeUnhandled(ctx, held)
+	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
+		// The message was filtered out or is a duplicate, so it may have no inbox row that shows it
+		// as processed. Delete its failure count, or it would still be listed as retrying.
+		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
+	}
+	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
+		return outboxstore.Rejected(err)
+	}
+	return nil
+}
+
+// A subscriber claims more messages than it has workers. Cancel and Reschedule can end the lease of
+// a claimed message until it starts, so every start checks the lease and excludes them:
+//   - The subscriber records the start before it delivers the message, or after the message has
+//     waited for the handler's in-flight limit.
+//   - If the handler has the inbox middlewares, they do so instead for an accepted message. A
+//     handler's transaction locks the row with its fence, which needs no further statement. Leased
+//     mode calls [claim.Start].
+
+// startRetry is the delay before a start is recorded again while the database is unavailable.
+const startRetry = time.Second
+
+// firstStarts limits the concurrent starts until a delivery has been acked or nacked. That delivery
+// usually shows that starts are unnecessary, but it would wait for a connection behind those of all
+// other workers.
+const firstStarts = 4
+
+// errWithdrawn ends a delivery whose lease was lost before the start; see errEnding.
+var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
+
+// starter is the part of a *Store or a *Memory that starts deliveries.
+type starter interface {
+	// start records that the delivery has started. It reports whether held is still the lease.
+	start(ctx context.Context, held *claim) (current bool, err error)
+	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
+}
+
+// start records the start of a delivery, unless the handler's middlewares do that.
+func (d *deliveries) start(ctx context.Context, held *claim) error {
+	if d.fenced.Load() {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(d.ending, cancel)()
+	select {
+	case d.starting <- struct{}{}:
+		defer func() { <-d.starting }()
+	case <-d.answered:
+	case <-ctx.Done():
+		return errEnding
+	}
+	if d.fenced.Load() {
+		return nil
+	}
+	switch current, err := held.store.lifecycle().(starter).start(ctx, held); {
+	case ctx.Err() != nil:
+		return errEnding
+	case err != nil:
+		return outboxstore.Rejected(err)
+	case !current:
+		held.settle(true)
+		return errWithdrawn
+	}
+	return nil
+}
+
+// noteFence records whether an acked delivery has shown that the subscription's handler has the
+// inbox middlewares, on the subscriber's store. Only accepted messages are fenced. A Memory has no
+// statement to save, so its fence does not count as a start.
+func (d *deliveries) noteFence(held *claim, state *delivery.Delivery) {
+	_, inDatabase := held.store.lifecycle().(*Store)
+	if fences, _ := held.look(); inDatabase && fences > 0 && held.isSettled() && !held.retry && state.HasInbox {
+		d.fenced.Store(true)
+	}
+}
+
+// Start implements [delivery.Starter].
+func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
+	store := c.store.lifecycle().(starter)
+	switch current, err := store.start(ctx, c); {
+	case err != nil:
+		return inbox.InFlight, err
+	case current:
+		return inbox.Fresh, nil
+	}
+	found, err := store.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+	is := func(state inbox.State) bool {
+		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == state })
+	}
+	switch {
+	case is(inbox.StateHandled) && c.isAcked(): // a middleware's early ack has completed the row
+		return inbox.Fresh, nil
+	case is(inbox.StateHandled), is(inbox.StateCanceled):
+		c.settle(true)
+		return inbox.Duplicate, nil
+	case errors.Is(err, errors.ErrUnsupported):
+		err = nil
+	}
+	return inbox.InFlight, err
+}
+
+// start waits while the database is unavailable, because an outage must not count against a message.
+func (s *Store) start(ctx context.Context, held *claim) (current bool, err error) {
+	for {
+		current, err = s.startOnce(ctx, held)
+		waits := errors.As(err, new(*uow.OpError)) || dialect.Connection(err) ||
+			slices.Contains([]dialect.Class{dialect.Infrastructure, dialect.Retryable, dialect.LockTimeout}, s.work.Class(err))
+		if !waits || !timeutil.Sleep(ctx, startRetry) {
+			return current, err
+		}
+	}
+}
+
+func (s *Store) startOnce(ctx context.Context, held *claim) (current bool, err error) {
+	switch {
+	case s.has("start"):
+	case held.retry: // the inbox row of a canceled message makes its retry a duplicate
+		return true, nil
+	default: // only Erase ends such a lease early, and it marks the message as processed
+		return s.Abandon(ctx, held.key)
+	}
+	err = s.own(ctx, func(ctx context.Context) (err error) {
+		current, err = s.row(ctx, "start", []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}, new(int64))
+		return err
+	}, uow.At(sql.LevelReadCommitted))
+	if err != nil {
+		return false, fmt.Errorf("inboxstore: start a delivery: %w", err)
+	}
+	return current, nil
+}

@@ -1,0 +1,315 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// source wraps a consumer's queue of accepted messages, or its retry queue, for one subscription.
+// It tracks which delivered messages are already stored as processed, retrying or dead, for example
+// by the handler's transaction. Their rows are not updated again after the ack or nack.
+type source struct {
+	outboxstore.Source
+	store   acceptor
+	retries *listener // the subscription's retry queue; nil if the dialect has none
+
+	mu     sync.Mutex
+	claims map[outboxstore.Lease]*claim
+}
+
+func newSource(store acceptor, queue outboxstore.Source, retries *listener) *source {
+	return &source{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*claim{}}
+}
+
+// hold adds c, the lease of a message that is about to be delivered, to s.claims and returns it.
+func (s *source) hold(c *claim) *claim {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.claims[c.lease] = c
+	return c
+}
+
+func (s *source) claim(l outboxstore.Lease) *claim {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.claims[l]
+}
+
+// writeBack calls fn to store the delivery results in list, leaving out messages that are already
+// stored as processed, retrying or dead. Unless fn fails with an error other than a lost lease, it
+// then removes all of the list's leases from s.claims.
+func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) outboxstore.Lease, fn func([]T) (int, error)) (int, error) {
+	var left []T
+	for _, entry := range list {
+		if c := s.claim(lease(entry)); c == nil || !c.isSettled() {
+			left = append(left, entry)
+		}
+	}
+	n, err := fn(left)
+	if err != nil && !errors.Is(err, outboxstore.ErrLeaseLost) {
+		return n, err
+	}
+	ordered, delayed := false, false
+	s.mu.Lock()
+	for _, entry := range list {
+		if c := s.claims[lease(entry)]; c != nil {
+			ordered, delayed = ordered || c.ordered, delayed || c.ordered && (c.retry || c.failedBefore)
+			delete(s.claims, c.lease)
+		}
+	}
+	s.mu.Unlock()
+	// Finishing a message can unblock the next one with the same ordering key. That message can be
+	// in the consumer's other queue (accepted messages or retries), so wake that queue too.
+	switch {
+	case s.retries == nil:
+	case delayed:
+		wakeConsumer(s.store, s.retries.consumer)
+	case ordered:
+		s.retries.wakeBlocked(ctx, s.store)
+	}
+	return n + len(list) - len(left), err
+}
+
+// Complete completes the acked messages that were not already completed by a handler's transaction.
+func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error) {
+	return writeBack(ctx, s, leases, func(l outboxstore.Lease) outboxstore.Lease { return l },
+		func(left []outboxstore.Lease) (int, error) { return s.Source.Complete(ctx, left, keep) })
+}
+
+// Release is like [outboxstore.Store.Release], but skips messages that are already stored as
+// processed, retrying or dead.
+func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
+	return writeBack(ctx, s, releases, func(r outboxstore.Release) outboxstore.Lease { return r.Lease },
+		func(left []outboxstore.Release) (int, error) { return s.Source.Release(ctx, left) })
+}
+
+// Reject is like [outboxstore.Store.Reject], but skips messages that are already stored as
+// processed, retrying or dead. A message that was nacked after its handler's transaction committed
+// stays processed.
+func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
+	return writeBack(ctx, s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
+		func(left []outboxstore.Rejection) (int, error) {
+			others := s.buryUndecodable(storage.WithoutOptions(ctx), left)
+			n, err := s.Source.Reject(ctx, others)
+			return n + len(left) - len(others), err
+		})
+}
+
+// Renew extends the leases of messages. It skips a message whose result is already stored, or whose
+// row a handler's transaction has locked. A row that gets locked during the call is not reported as
+// a lost lease, because the lock keeps other subscribers from claiming it.
+func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease time.Duration) (int, error) {
+	var waiting []outboxstore.Lease
+	before := map[outboxstore.Lease]int{}
+	for _, l := range leases {
+		fences, waits := 0, true
+		if c := s.claim(l); c != nil {
+			fences, waits = c.look()
+		}
+		if waits {
+			waiting = append(waiting, l)
+			before[l] = fences
+		}
+	}
+	n, err := s.Source.Renew(ctx, waiting, lease)
+	return n, lostOf(err, func(l outboxstore.Lease) bool {
+		c := s.claim(l)
+		if c == nil {
+			return true
+		}
+		fences, waits := c.look()
+		return waits && fences == before[l]
+	})
+}
+
+// lostOf filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and
+// returns nil if none remain. It returns any other error unchanged.
+func lostOf(err error, lost func(outboxstore.Lease) bool) error {
+	var e *outboxstore.LeaseLostError
+	if !errors.As(err, &e) {
+		return err
+	}
+	left := *e
+	left.Lost = nil
+	for _, l := range e.Lost {
+		if lost(l) {
+			left.Lost = append(left.Lost, l)
+		}
+	}
+	if len(left.Lost) == 0 {
+		return nil
+	}
+	return &left
+}
+
+// Claim leases due messages, and marks the leases as not started.
+func (s *source) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	if store, ok := s.store.lifecycle().(*Store); ok && store.has("start") {
+		request.Owner += rowformat.ClaimedSuffix
+	}
+	return s.Source.Claim(ctx, request)
+}
+
+// undecodableDelay is the backoff of an undecodable message that could not be marked as dead.
+const undecodableDelay = time.Minute
+
+// buryUndecodable marks messages as dead if their row could not be decoded, and returns the
+// remaining rejections. The forwarder identifies such a row by allowing it only one rejection
+// (Allowed == 1).
+//
+// The queue's Reject method cannot do this, because it does not delete the message's inbox row.
+func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.Rejection) (left []outboxstore.Rejection) {
+	store, _ := s.store.lifecycle().(*Store) // Memory does not encode its messages
+	for _, r := range rejections {
+		if r.Allowed == 1 {
+			err := errors.ErrUnsupported
+			if store != nil && store.hasLifecycle() {
+				err = store.buryRejected(ctx, r)
+			}
+			if err == nil {
+				continue
+			}
+			r.Delay, r.Error = undecodableDelay, fmt.Sprintf("%s; marking the message as dead failed: %v", r.Error, err)
+		}
+		left = append(left, r)
+	}
+	return left
+}
+
+// buryRejected marks the stored message that rejection refers to as dead. If the row is a delayed
+// retry and another delivery has already processed the message, it deletes the row instead.
+func (s *Store) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
+	return s.write(ctx, func(ctx context.Context, text textFunc) error {
+		r, err := s.lock(ctx, rejection.Lease)
+		if err != nil {
+			return err
+		}
+		r.fail(rejection.Error, r.attempts+1)
+		if err := s.markDead(ctx, r, text); errors.Is(err, delivery.ErrDuplicate) {
+			return s.deleteRetry(ctx, r.key)
+		} else if err != nil {
+			return err
+		}
+		if _, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err == nil {
+			err = s.recordDeath(ctx, r, text)
+		}
+		return err
+	})
+}
+
+// errPaused releases a claimed message without counting an attempt; see errEnding.
+var errPaused = fmt.Errorf("the consumer is paused: %w", context.Canceled)
+
+// pausesOf returns shared, the router's cache of pauses, or a new cache if shared is nil.
+func pausesOf(store acceptor, shared *pauses.Cache) *pauses.Cache {
+	if shared != nil {
+		return shared
+	}
+	return pauses.NewCache(store.lifecycle().(pauses.Source)) // a *Store or a *Memory
+}
+
+// pausable is a queue from which nothing is claimed while its consumer is paused.
+type pausable struct {
+	outboxstore.Source
+	store    acceptor
+	consumer string
+	pauses   *pauses.Cache
+}
+
+// Claim leases due messages. During a pause, it waits for the resume and returns no messages,
+// because the caller measures their leases from the start of the call.
+func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	switch paused, err := q.pauses.Verify(uow.Detach(ctx), q.consumer); {
+	case err != nil:
+		return nil, err
+	case !paused:
+		return q.Source.Claim(ctx, request)
+	}
+	if testhook.In[testhook.Driver](ctx) == nil && q.pauses.Wait(ctx, q.consumer, nil) {
+		wakeConsumer(q.store, q.consumer)
+	}
+	return nil, nil
+}
+
+// retryQueue is one subscription's view of a consumer's retry queue.
+type retryQueue interface {
+	outboxstore.Source
+	WakeUp()
+}
+
+// sqlRetries is the retryQueue of a Store.
+type sqlRetries struct {
+	*outboxstore.Store
+	escaped *outboxstore.Store // the same queue, with a separate scan position for the escaped topic
+	store   *Store
+	topic   string
+}
+
+func (s *Store) openRetries(consumer, topic string) retryQueue {
+	if !s.has("retried") {
+		return nil
+	}
+	queue := rowformat.RetryQueue(consumer)
+	return sqlRetries{s.stored.any.Scope(queue), s.stored.any.Scope(queue), s, topic}
+}
+
+// Claim leases due messages of the subscription's topic.
+func (q sqlRetries) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
+	err = storage.RetryEscaped(func(text textFunc) (err error) {
+		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.ClaimOptions{Topic: text(q.topic)}), request)
+		return err
+	})
+	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
+	// Store.write escapes all text of a row when any field needs it. Look for that spelling too.
+	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
+		return q.escaped.Claim(storage.WithOptions(ctx, storage.ClaimOptions{Topic: escaped}), request)
+	}
+	return claimed, err
+}
+
+// Reject ends the leases of nacked retries, so that they are delivered again after their delay. It
+// does not count a failure, because Postpone is responsible for counting handler errors.
+func (q sqlRetries) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
+	return q.Release(ctx, released(rejections))
+}
+
+func released(rejections []outboxstore.Rejection) []outboxstore.Release {
+	releases := make([]outboxstore.Release, len(rejections))
+	for i, r := range rejections {
+		releases[i] = outboxstore.Release{Lease: r.Lease, Delay: r.Delay}
+	}
+	return releases
+}
+
+// Complete deletes acked messages from the retry queue. It skips a row whose lease token no longer
+// matches, for example because another delivery has rescheduled it.
+func (q sqlRetries) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
+	if len(leases) == 0 {
+		return 0, nil
+	}
+	list, err := wireLeases(leases)
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	defer cancel()
+	err = q.store.own(ctx, func(ctx context.Context) error {
+		_, err := q.store.exec(ctx, "retried", list)
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("inboxstore: complete: %w", err)
+	}
+	return len(leases), nil
+}

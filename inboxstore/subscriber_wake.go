@@ -1,0 +1,263 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"math/bits"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+// listener is one subscription to a retry queue.
+type listener struct {
+	consumer, topic string
+	queue           retryQueue
+	logger          watermill.LoggerAdapter
+	drained         atomic.Bool // the retry queue was empty, and this process has not added to it since
+	warned          sync.Once
+}
+
+// listeners holds a store's subscriptions in this process, so that they can be woken. Other
+// processes rely on notifications and polling; see [watched].
+type listeners struct {
+	mu     sync.Mutex
+	all    []*listener
+	alarms map[string]queueAlarms // by consumer
+}
+
+// queueAlarms holds the alarms of a consumer's two queues.
+type queueAlarms struct{ accepted, retries *alarm }
+
+// alarmsOf returns the alarms of a consumer. They do not belong to a subscription, because a broker
+// message can fail before the consumer's retry queue is subscribed.
+func alarmsOf(store acceptor, consumer string) queueAlarms {
+	ls := store.listeners()
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	alarms, found := ls.alarms[consumer]
+	if !found {
+		alarms = queueAlarms{
+			accepted: &alarm{wake: func() { store.wakeAccepted(consumer) }},
+			retries:  &alarm{wake: func() { wakeRetries(store, consumer) }},
+		}
+		if ls.alarms == nil {
+			ls.alarms = map[string]queueAlarms{}
+		}
+		ls.alarms[consumer] = alarms
+	}
+	return alarms
+}
+
+// subscribe lets the alarms run until stop is called.
+func (q queueAlarms) subscribe() (stop func()) {
+	q.accepted.update(1)
+	q.retries.update(1)
+	return func() {
+		q.accepted.update(-1)
+		q.retries.update(-1)
+	}
+}
+
+func (ls *listeners) add(l *listener) (remove func()) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.all = append(ls.all, l)
+	return func() {
+		ls.mu.Lock()
+		defer ls.mu.Unlock()
+		ls.all = slices.DeleteFunc(ls.all, func(other *listener) bool { return other == l })
+	}
+}
+
+func (ls *listeners) of(consumer string) []*listener {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(ls.all), func(l *listener) bool { return l.consumer != consumer })
+}
+
+// wakeConsumer makes this process's subscriptions to a consumer check for due messages now, instead
+// of at their next poll.
+func wakeConsumer(store acceptor, consumer string) {
+	store.wakeAccepted(consumer)
+	wakeRetries(store, consumer)
+}
+
+func wakeRetries(store acceptor, consumer string) {
+	for _, l := range store.listeners().of(consumer) {
+		l.drained.Store(false)
+		l.queue.WakeUp()
+	}
+}
+
+// wakeBlocked wakes the subscribers of the retry queue after accepted messages with ordering keys
+// have finished, because retries with the same keys may have been blocked behind them. It does
+// nothing if the retry queue is known to be empty, so that ordinary traffic causes no extra
+// queries.
+func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
+	if l.drained.Swap(true) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if stats, err := store.stats(ctx, rowformat.RetryQueue(l.consumer)); err != nil || stats.Pending+stats.Leased > 0 {
+		wakeRetries(store, l.consumer)
+	}
+}
+
+// scheduled is called after Postpone has committed a delayed retry. It makes an alarm wake this
+// process's subscribers when the retry is due.
+func scheduled(store acceptor, held *claim, r *record, wait time.Duration) {
+	if held != nil {
+		held.transitioned()
+	} else {
+		warnOfTopic(store, r)
+	}
+	if alarms := alarmsOf(store, r.key.Consumer); held != nil && !held.retry {
+		alarms.accepted.add(wait)
+	} else {
+		alarms.retries.add(wait)
+	}
+}
+
+// buried is called after a message was marked as dead. If the message has an ordering key, it wakes
+// the subscribers so that they deliver the next message with that key.
+func buried(store acceptor, held *claim, r *record) {
+	if held != nil {
+		held.transitioned()
+	} else if r.origin.Broker {
+		warnOfTopic(store, r)
+	}
+	if r.orderingKey != "" {
+		wakeConsumer(store, r.key.Consumer)
+	}
+}
+
+// warnOfTopic logs a warning, once, if this process cannot deliver the failed message r again: it
+// has inbox subscriptions for the message's consumer, but none for the message's topic.
+func warnOfTopic(store acceptor, r *record) {
+	all := store.listeners().of(r.key.Consumer)
+	if len(all) == 0 || slices.ContainsFunc(all, func(l *listener) bool { return matchesTopic(l.topic, r.topic) }) {
+		return
+	}
+	all[0].warned.Do(func() {
+		logRetryTopicNotSubscribed.Log(all[0].logger,
+			watermill.LogFields{"consumer": r.key.Consumer, "topic": r.topic, "subscribed_topic": all[0].topic})
+	})
+}
+
+func matchesTopic(filter, topic string) bool {
+	return filter == "" || topic == "" || topic == filter || topic == storage.EscapeASCII(filter)
+}
+
+func (s *Store) listeners() *listeners { return &s.subscribed }
+
+const (
+	// alarmTick is the longest time by which a wake-up is late.
+	alarmTick = 10 * time.Millisecond
+	// maxAlarmWords limits an alarm to 64 KiB, which covers every tick of the next 43 minutes. If it is
+	// full, the latest times are dropped, and polling finds their retries.
+	maxAlarmWords = 4096
+)
+
+// An alarm wakes a queue's subscribers whenever a retry is due. It has one timer, for the earliest
+// time. The later times are bits in a sparse bitmap, so retries that are due in the same tick share
+// a bit. The timer runs only while the queue has subscriptions.
+type alarm struct {
+	wake func()
+
+	mu            sync.Mutex
+	start         time.Time     // next and later are offsets from start
+	next          time.Duration // 0 if no retry is waiting
+	later         []alarmWord   // sorted
+	subscriptions int
+	timer         *time.Timer
+}
+
+// alarmWord holds 64 ticks of the bitmap, starting at tick 64×index.
+type alarmWord struct {
+	index int64
+	ticks uint64
+}
+
+// add schedules a wake-up after wait, which must be positive.
+func (a *alarm) add(wait time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.subscriptions == 0 {
+		a.expire()
+	}
+	if a.next == 0 {
+		a.start = time.Now()
+	}
+	due := time.Since(a.start) + wait
+	switch {
+	case due <= 0 || due == a.next: // due overflows after 292 years
+	case a.next != 0 && due > a.next:
+		a.mark(due)
+	default:
+		if a.next != 0 {
+			a.mark(a.next)
+		}
+		a.next = due
+		a.reset()
+	}
+}
+
+// mark sets the bit of the first tick that is not before due.
+func (a *alarm) mark(due time.Duration) {
+	tick := int64((due-1)/alarmTick) + 1
+	i, found := slices.BinarySearchFunc(a.later, tick/64, func(w alarmWord, index int64) int { return cmp.Compare(w.index, index) })
+	if !found {
+		if i == maxAlarmWords {
+			return
+		}
+		a.later = slices.Insert(a.later[:min(len(a.later), maxAlarmWords-1)], i, alarmWord{index: tick / 64})
+	}
+	a.later[i].ticks |= 1 << (tick % 64)
+}
+
+// expire removes the times that have passed, and reports whether there were any.
+func (a *alarm) expire() (expired bool) {
+	for now := time.Since(a.start); a.next != 0 && a.next <= now; expired = true {
+		if len(a.later) == 0 {
+			a.next, a.later = 0, nil
+			continue
+		}
+		w := &a.later[0]
+		a.next = time.Duration(w.index*64+int64(bits.TrailingZeros64(w.ticks))) * alarmTick
+		if w.ticks &= w.ticks - 1; w.ticks == 0 {
+			a.later = a.later[1:]
+		}
+	}
+	return expired
+}
+
+// reset replaces the timer with one for the earliest time, if the queue has subscriptions.
+func (a *alarm) reset() {
+	if a.timer != nil {
+		a.timer.Stop()
+		a.timer = nil
+	}
+	if a.next != 0 && a.subscriptions > 0 {
+		a.timer = time.AfterFunc(a.next-time.Since(a.start), func() { a.update(0) })
+	}
+}
+
+// update changes the number of subscriptions by delta, and wakes them if a retry has become due.
+func (a *alarm) update(delta int) {
+	a.mu.Lock()
+	a.subscriptions += delta
+	due := a.expire() && a.subscriptions > 0
+	a.reset()
+	a.mu.Unlock()
+	if due {
+		a.wake()
+	}
+}

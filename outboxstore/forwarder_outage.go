@@ -1,0 +1,205 @@
+package outboxstore
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
+)
+
+// This file reports publish results to the policy in package outage, and applies its decisions to
+// the leased rows.
+
+func (c ForwarderConfig) outage() outage.Config {
+	return outage.Config{MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxBackoff: c.MaxPause, Poll: c.Poll}
+}
+
+func (it *item) outageRow() outage.Row {
+	c := &it.claimed
+	return outage.Row{Seq: c.Lease.Seq, Topic: c.Envelope.Topic, Attempt: c.Attempt, Rejections: c.Rejections}
+}
+
+// deferLane releases the given rows without publishing them if the first row's topic is busy or
+// throttled. It reports whether it released them.
+func (s *session) deferLane(lane []*item) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !lane[0].waits() {
+		return false
+	}
+	row, now := lane[0].outageRow(), time.Now()
+	deferred := s.f.breakers.IsOpen(row.Topic, now)
+	var delay time.Duration
+	if deferred {
+		delay = s.f.breakers.Defer(row, false, now)
+	} else {
+		delay, deferred = s.throttle.Delay(row, s.workerLimit(), now)
+	}
+	if deferred {
+		s.release(lane, delay)
+		s.changed.signal()
+	}
+	return deferred
+}
+
+// busy handles an [ErrBusy] failure of the first of the given rows. It opens the breaker of that
+// row's topic and releases all the rows. Only the first row gets a retry delay.
+//
+// The caller must hold s.mu, as for the methods below that do not lock it.
+func (s *session) busy(lane []*item, err error, now time.Time) {
+	c := lane[0].claimed
+	s.f.count(s.f.metrics.Unavailable, c)
+	if s.f.breakers.Open(c.Envelope.Topic, now) {
+		s.f.logError(logTopicBusy, brief(err), s.f.fields(c))
+	}
+	s.release(lane, s.f.breakers.Defer(lane[0].outageRow(), true, now))
+}
+
+// unavailable handles an [ErrUnavailable] failure of the first of the given rows.
+func (s *session) unavailable(lane []*item, err error, now time.Time) {
+	c := lane[0].claimed
+	s.f.count(s.f.metrics.Unavailable, c)
+	s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
+	s.f.failing.Store(s)
+	s.goDown(err, s.broker.Unavailable(c.Lease.Seq, err, now))
+}
+
+// suspicion is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
+// or [ErrUnavailable]. The failed row, called a suspect, stays leased and blocks its ordering key
+// until the error is attributed to the message or the broker:
+//
+//   - If the forwarder has published another row since it claimed the suspect, the broker is
+//     available, and the failure counts as a rejection.
+//   - If [outage.Detector] detects an outage, no rejection is counted.
+//   - If no other row is left to try, or the decision takes longer than PublishTimeout, the suspect
+//     is retried later, and no rejection is counted.
+type suspicion struct {
+	lane  []*item
+	err   error
+	since time.Time
+}
+
+// suspect handles an unclassified failure of the first of the given rows; see [suspicion].
+func (s *session) suspect(lane []*item, err error, started, now time.Time) {
+	s.f.count(s.f.metrics.Unclassified, lane[0].claimed)
+	for _, it := range lane {
+		it.done = true
+	}
+	s.suspects = append(s.suspects, suspicion{lane: lane, err: err, since: now})
+	row := lane[0].outageRow()
+	if tripped := s.broker.Unclassified(row.Seq, err, s.throttle.Failed(row, started, now), now); tripped {
+		s.goDown(err, tripped)
+	} else if s.broker.Down() {
+		s.releaseSuspects()
+	}
+	if s.broker.Readiness(now) != nil {
+		s.f.failing.Store(s)
+	}
+}
+
+// alive records that the broker responded, which ends an outage.
+func (s *session) alive() {
+	if s.broker.Responded() {
+		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
+		s.again.signal()
+	}
+	s.brokerErr = nil
+}
+
+// goDown records a broker outage, which stops publishing. Rows that failed earlier for an unknown
+// reason are released without counting a rejection, because the outage explains their failure.
+// tripped is false if the detector was already down.
+func (s *session) goDown(err error, tripped bool) {
+	s.brokerErr = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
+	if tripped {
+		logBrokerUnavailable.Log(s.f.cfg.Logger, brief(err), watermill.LogFields{"times": s.broker.Trips()})
+		s.again.signal()
+	}
+	s.releaseSuspects()
+}
+
+// judgeSuspects counts a rejection for each row that failed for an unknown reason, if another row
+// has been published since its claim, which shows that the broker was available. The other failed
+// rows stay undecided. During shutdown, all of them are released without a rejection instead.
+func (s *session) judgeSuspects() {
+	if s.ending.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
+		s.releaseSuspects()
+	}
+	left := s.suspects[:0]
+	for _, suspect := range s.suspects {
+		if s.published > suspect.lane[0].before {
+			s.reject(suspect.lane, suspect.err, s.f.cfg.unclassifiedPolicy())
+		} else {
+			left = append(left, suspect)
+		}
+	}
+	s.suspects = left
+}
+
+// releaseSuspects releases the rows that failed to publish for an unknown reason, without counting
+// a rejection. Each gets a backoff delay, so that other rows are tried first.
+func (s *session) releaseSuspects() {
+	for _, suspect := range s.suspects {
+		s.release(suspect.lane, s.f.cfg.outage().RetryDelay(suspect.lane[0].outageRow()))
+	}
+	s.suspects = nil
+}
+
+// judge is called when publishing ends, and decides the rows that failed for an unknown reason.
+// [session.judgeSuspects] counts a rejection for those whose message was the cause. The rest are
+// released for a later retry, without a rejection.
+func (s *session) judge() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.conclude()
+}
+
+func (s *session) conclude() {
+	s.judgeSuspects()
+	for _, suspect := range s.suspects {
+		s.f.logError(logFailureUnclassified, brief(suspect.err), s.f.fields(suspect.lane[0].claimed))
+		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
+	}
+	if len(s.suspects) > 0 {
+		s.releaseSuspects()
+		s.changed.signal()
+	}
+}
+
+// judgeLate rejects or releases all rows that failed for an unknown reason, once any of them has
+// been undecided for longer than PublishTimeout. Without this timeout, another row's stuck publish
+// call could postpone the decision indefinitely.
+func (s *session) judgeLate() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, suspect := range s.suspects {
+		if time.Since(suspect.since) > s.f.cfg.PublishTimeout {
+			s.conclude()
+			return
+		}
+	}
+}
+
+func init() {
+	health.ForwarderOutage = func(f any) error { return f.(*Forwarder).outageError() }
+}
+
+// outageError returns the last publish error during an outage, and otherwise nil.
+func (f *Forwarder) outageError() error {
+	s := f.failing.Load()
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	oldestCall := time.Now()
+	for _, it := range s.held {
+		if !it.started.IsZero() && it.started.Before(oldestCall) {
+			oldestCall = it.started
+		}
+	}
+	return s.broker.Readiness(oldestCall)
+}

@@ -1,0 +1,140 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// Metadata keys that the forwarder adds to a published message. A key is added only if the
+// corresponding envelope field is set. It never overwrites an entry that the producer set.
+const (
+	// MetadataContentType is the key for [Envelope.ContentType].
+	MetadataContentType = "watermill-inbox-content-type"
+	// MetadataSource is the key for [Envelope.Source].
+	MetadataSource = "watermill-inbox-source"
+	// MetadataOccurredAt is the key for [Envelope.OccurredAt], formatted as time.RFC3339Nano in
+	// UTC.
+	MetadataOccurredAt = "watermill-inbox-occurred-at"
+)
+
+// outgoing builds the message to pass to the publisher. It returns a new copy on each call, because
+// publishers may modify the message. The message's context carries the envelope for [FromMessage].
+func outgoing(ctx context.Context, e Envelope) *message.Message {
+	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
+	m.Metadata = maps.Clone(e.Message.Metadata)
+	m.SetContext(ctx)
+	say := func(key, text string) {
+		if _, own := m.Metadata[key]; text != "" && !own {
+			m.Metadata[key] = text
+		}
+	}
+	say(MetadataContentType, e.ContentType)
+	say(MetadataSource, e.Source)
+	if !e.OccurredAt.IsZero() {
+		say(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
+	}
+	delivery.SetRowOptions(m, e.options(false))
+	return m
+}
+
+// publish passes one row to the publisher. The message's context is canceled if the call exceeds
+// PublishTimeout, or if ctx is canceled during the call, which happens when the graceful shutdown
+// times out.
+//
+// The context is not canceled when the publisher returns, because an in-process broker may pass it
+// to a handler.
+func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
+	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
+	defer timer.Stop()
+	defer context.AfterFunc(ctx, cancel)()
+	own, end := f.span(own, c)
+	outcome := outcomePanic // overwritten if the publisher returns
+	defer func() { end(outcome, err) }()
+	err = f.applyClassify(ctx, c, f.deliver(own, outgoing(own, c.Envelope), c))
+	outcome = "published"
+	if err != nil {
+		outcome = "failed"
+	}
+	return err
+}
+
+// EachPublisher is a publisher that can publish several messages in one call and return a separate
+// result for each. The publisher of package rabbitmq implements it.
+//
+// [Forwarder.Run] uses PublishEach for messages without an ordering key, which is cheaper than one
+// Publish call per message.
+type EachPublisher interface {
+	message.Publisher
+	// PublishEach publishes messages to topic. It returns one error per message, in the same order,
+	// with nil for each message that was published.
+	PublishEach(topic string, messages ...*message.Message) []error
+}
+
+// groupSize is the maximum number of rows in one call to an [EachPublisher].
+const groupSize = 64
+
+// group publishes rows of one topic with a single PublishEach call.
+func (r *run) group(publishing context.Context, group []*item) {
+	r.begin()
+	defer r.end()
+	if r.mustStop() || r.paused(group[0]) {
+		r.giveBack(group)
+		return
+	}
+	group = slices.DeleteFunc(group, func(it *item) bool {
+		if r.deferLane([]*item{it}) {
+			return true
+		}
+		if r.start(it) {
+			return false
+		}
+		r.giveBack([]*item{it})
+		return true
+	})
+	if len(group) == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(publishing))
+	timer := time.AfterFunc(r.f.cfg.PublishTimeout, cancel)
+	defer timer.Stop()
+	defer context.AfterFunc(publishing, cancel)()
+	messages := make([]*message.Message, len(group))
+	ends := make([]func(outcome string, err error), len(group))
+	for i, it := range group {
+		c := it.claimed
+		var own context.Context
+		own, ends[i] = r.f.span(ctx, c)
+		messages[i] = outgoing(own, c.Envelope)
+	}
+	ended := 0
+	defer func() {
+		for _, end := range ends[ended:] {
+			end(outcomePanic, nil)
+		}
+	}()
+	errs := r.f.each.PublishEach(group[0].claimed.Envelope.Topic, messages...)
+	for i := range group {
+		err := errNoAnswer
+		if i < len(errs) {
+			err = r.f.applyClassify(publishing, group[i].claimed, errs[i])
+		}
+		outcome := "published"
+		if err != nil {
+			outcome = "failed"
+		}
+		ends[i](outcome, err)
+		ended++
+		r.finish(publishing, group[i:i+1:i+1], err)
+	}
+}
+
+// errNoAnswer is used for a message for which PublishEach returned no result.
+var errNoAnswer = errors.New("outboxstore: PublishEach returned fewer results than messages")

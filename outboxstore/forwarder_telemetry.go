@@ -1,0 +1,165 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+)
+
+// subject holds the names that a forwarder uses in logs, metrics and spans. They differ between the
+// outbox and an inbox queue.
+type subject struct {
+	noun     string // first word of log messages: "Outbox" or "Inbox"
+	metrics  string // prefix of metric names
+	label    string // metric attribute and log field: "topic" or "consumer"
+	consumer string // value of label; if empty, the row's topic is used
+	system   string // value of OpenTelemetry's messaging.system attribute
+	span     string // operation name; a span is named after the operation and the topic
+	kind     trace.SpanKind
+}
+
+var ofOutbox = subject{
+	noun: "Outbox", metrics: telemetry.Outbox, label: "topic", span: "publish", kind: trace.SpanKindProducer,
+}
+
+func ofConsumer(name string) subject {
+	return subject{
+		noun: "Inbox", metrics: telemetry.Stored, label: "consumer", consumer: name, system: "watermill_inbox", span: "deliver", kind: trace.SpanKindConsumer,
+	}
+}
+
+// of returns the value that labels a row in metrics and logs: the consumer name for an inbox queue,
+// or the row's topic for the outbox.
+func (s subject) of(c Claimed) string {
+	if s.consumer != "" {
+		return s.consumer
+	}
+	return c.Envelope.Topic
+}
+
+// fields returns the given log fields with the consumer added, if there is one.
+func (s subject) fields(fields watermill.LogFields) watermill.LogFields {
+	if s.consumer == "" {
+		return fields
+	}
+	return watermill.LogFields{s.label: s.consumer}.Add(fields)
+}
+
+// attributes returns the span attributes of a row.
+func (s subject) attributes(c Claimed) []attribute.KeyValue {
+	operation := "send"
+	if s.kind == trace.SpanKindConsumer {
+		operation = "process"
+	}
+	attributes := []attribute.KeyValue{
+		attribute.String("messaging.system", s.system),
+		attribute.String("messaging.operation.name", s.span),
+		attribute.String("messaging.operation.type", operation),
+		attribute.String("messaging.destination.name", c.Envelope.Topic),
+		attribute.String("messaging.message.id", c.Envelope.Message.UUID),
+		attribute.String("watermill_inbox.source", c.Envelope.Source),
+		attribute.Int64("watermill_inbox.seq", c.Lease.Seq),
+		attribute.Int("watermill_inbox.attempt", c.Attempt),
+	}
+	if s.consumer != "" {
+		attributes = append(attributes, attribute.String("watermill_inbox.consumer", s.consumer), attribute.String("messaging.consumer.group.name", s.consumer))
+	}
+	return attributes
+}
+
+// fields returns the log fields of a row. Never add the payload or the lease token to them.
+func (f *Forwarder) fields(c Claimed) watermill.LogFields {
+	return watermill.LogFields{
+		"topic": c.Envelope.Topic, f.subject.label: f.subject.of(c), "message_uuid": c.Envelope.Message.UUID,
+		"source": c.Envelope.Source, "seq": c.Lease.Seq, "attempt": c.Attempt, "rejections": c.Rejections,
+	}
+}
+
+// count increments counter for the row's topic or consumer.
+func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
+	counter.Add(context.Background(), 1, f.subject.of(c))
+}
+
+// measure records the duration of a publish call. After a successful call, it also records the lag
+// since the message became due.
+func (f *Forwarder) measure(it *item, err error) {
+	ctx, of := context.Background(), f.subject.of(it.claimed)
+	if !f.metrics.Timed(ctx) {
+		return
+	}
+	f.metrics.Publish.Since(ctx, it.started, of)
+	if err == nil {
+		f.metrics.Lag.Since(ctx, it.due, of)
+	}
+}
+
+// brief truncates an external error to 512 bytes for logging.
+func brief(err error) error {
+	const bound = 512
+	if text := err.Error(); len(text) > bound {
+		return fmt.Errorf("%s", inbox.Clean(text, bound))
+	}
+	return err
+}
+
+// countActivity makes the counters of an outbox forwarder also count its activity.
+func (f *Forwarder) countActivity() {
+	work := activity.WorkOf(f.source)
+	count := func(kind activity.Kind) telemetry.Listener {
+		return func(n int64, _ string) { activity.Count(work, "", kind, n) }
+	}
+	f.metrics.Published.Listen(count(activity.Processed))
+	f.metrics.Rejected.Listen(count(activity.Failed))
+	f.metrics.Panics.Listen(count(activity.Failed))
+	f.metrics.Dead.Listen(count(activity.Dead))
+}
+
+// recordActivity records this process's activity counts while an outbox forwarder runs.
+func (f *Forwarder) recordActivity() (stop func()) {
+	if f.subject.consumer != "" {
+		return func() {}
+	}
+	return activity.Start(activity.WorkOf(f.source), f.cfg.Logger)
+}
+
+// outcomePanic is the outcome of a span whose publisher did not return.
+const outcomePanic = "panic"
+
+// errorType returns the error.type attribute for err. OpenTelemetry's conventions require a small
+// set of values.
+func errorType(err error) string {
+	for name, class := range map[string]error{"rejected": ErrRejected, "unavailable": ErrUnavailable, "busy": ErrBusy} {
+		if errors.Is(err, class) {
+			return name
+		}
+	}
+	return telemetry.ErrorOther
+}
+
+// span starts the span for publishing one row, as a child of the producer's span. The returned
+// function ends it.
+func (f *Forwarder) span(ctx context.Context, c Claimed) (context.Context, func(outcome string, err error)) {
+	ctx, span := f.tracer.Start(ctx, c.Envelope.Message.Metadata, func() (string, []attribute.KeyValue) {
+		return c.Envelope.Topic, f.subject.attributes(c)
+	})
+	if !span.IsRecording() {
+		return ctx, func(string, error) { span.End() }
+	}
+	return ctx, func(outcome string, err error) {
+		span.SetAttributes(attribute.String("watermill_inbox.outcome", outcome))
+		if err != nil {
+			telemetry.Fail(span, outcome, errorType(err))
+		} else if outcome == outcomePanic {
+			telemetry.Fail(span, outcome, telemetry.ErrorPanic)
+		}
+		span.End()
+	}
+}

@@ -1,0 +1,190 @@
+package outboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Lookup identifies a message for [Store.Find], by message ID or by tenant and idempotency key.
+type Lookup = inbox.Lookup
+
+// Find returns the state of a message in the outbox, with one finding for each topic that the
+// message was appended to. The original versions of an edited message are additional findings. The
+// result is empty if the message was never appended or its rows have been deleted.
+//
+// A lookup by idempotency key finds the first message that was appended with that key, because
+// duplicates are not stored.
+func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
+	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
+		return nil, err
+	}
+	ctx = s.planner.Detach(ctx)
+	if found, err = s.findRows(ctx, l); err != nil {
+		return nil, err
+	}
+	finished := func(f *inbox.Finding) (int64, bool) {
+		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
+	}
+	if err = applyMarks(ctx, s, found, finished, markFinding); err == nil {
+		err = s.optional.states.Explain(ctx, found)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("outboxstore: find: %w", err)
+	}
+	return found, nil
+}
+
+func markFinding(f *inbox.Finding, m mark) {
+	if f.Erased = m.erased; m.canceled {
+		f.State = inbox.StateCanceled
+	}
+}
+
+// findRows is like Find, but does not read the marks, and uses a transaction in ctx.
+func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
+	if s.sql["find_staged"] == "" {
+		return nil, fmt.Errorf("outboxstore: Find requires the file find.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	}
+	statement, args := "find_staged", []any{l.MessageID}
+	if l.MessageID == "" {
+		statement, args = "find_staged_key", []any{l.Tenant, l.IdempotencyKey}
+	}
+	find := func(ctx context.Context) error {
+		found = nil
+		return s.rows(ctx, statement, args, func(scan scanFunc) error {
+			f, err := scanFinding(scan)
+			found = append(found, f)
+			return err
+		})
+	}
+	if s.planner.Sharing(ctx) {
+		err = find(ctx)
+	} else {
+		err = s.work.Do(ctx, s.planner.Borrowed(find), uow.ReadOnly(), uow.Retry(ownRetries))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("outboxstore: find: %w", err)
+	}
+	return found, nil
+}
+
+func scanFinding(scan scanFunc) (f inbox.Finding, err error) {
+	var state string
+	var due, finished, until, now storage.Time
+	err = scan(&f.Topic, &f.MessageID, &state, &f.Seq, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError, &due, &finished, &until, &now)
+	f.State, f.At = standing(State(state), due.UTC(), finished.UTC())
+	f.Until, f.Now = until.UTC(), now.UTC()
+	return asEdited(f, due.UTC()), err
+}
+
+// asEdited sets the state of the lookup result f to edited if f describes the saved original of an
+// edited message. Such an original is stored as a published row, with the time of the edit as its
+// due time.
+func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
+	if topic, by, text, copied := rowformat.ParseOriginal(f.Topic, f.LastError); copied && f.State == inbox.StatePublished {
+		f.State, f.Topic, f.By, f.LastError, f.At = inbox.StateEdited, topic, by, text, due
+	}
+	return f
+}
+
+// standing converts a row's state to the state that Find reports. It also returns the time that
+// Find reports: the finish time for published and dead rows, and the due time otherwise.
+func standing(state State, due, finished time.Time) (inbox.State, time.Time) {
+	switch state {
+	case Pending:
+		return inbox.StateStaged, due
+	case Leased:
+		return inbox.StatePublishing, due
+	case Forwarded:
+		return inbox.StatePublished, finished
+	case Dead:
+		return inbox.StateDead, finished
+	}
+	return inbox.State(state), due
+}
+
+const (
+	// FailuresRead is the maximum number of rows of each kind, such as dead or retrying, that an
+	// unfiltered FailureGroups call reads, here and in package inboxstore. The limit keeps the cost
+	// independent of the number of failed messages.
+	FailuresRead = 5_000
+	// FailuresSearched replaces [FailuresRead] as the maximum number of rows of each kind that
+	// FailureGroups reads when it filters by consumer, topic or error text.
+	FailuresSearched = 25_000
+)
+
+// FailureGroups groups dead and retrying messages by topic and error. Errors that differ only in
+// numbers, IDs and e-mail addresses belong to the same group, unless their status codes differ.
+// Only the Topic, Error, Group and Age fields of filter
+// are used.
+//
+// The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
+// due time instead, or the current time if that is earlier.
+//
+// To list, requeue or discard the messages of a group, set [Filter.Topic] to the group's Topic and
+// [Filter.Group] to its Error.
+func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
+	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
+		return found, err
+	}
+	if s.sql["refused"] == "" {
+		return found, fmt.Errorf("outboxstore: FailureGroups requires the file failures.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	}
+	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
+	rows := FailuresRead
+	if filter.Topic != "" || part != "" {
+		rows = FailuresSearched
+	}
+	err = s.own(ctx, func(ctx context.Context) error {
+		found = inbox.Failures{}
+		var groups fingerprint.Groups
+		err := s.rows(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan scanFunc) error {
+			var f fingerprint.Failure
+			var text *string
+			var since storage.Time
+			err := scan(&f.Seq, &f.Topic, &f.MessageID, &text, &f.Dead, &since)
+			f.First, f.Last = since.UTC(), since.UTC()
+			switch {
+			case text == nil && f.Dead:
+				found.MoreDead = true
+			case text == nil:
+				found.MoreFailing = true
+			case filter.Group == "" || fingerprint.Matches(filter.Group, *text):
+				f.Error = *text
+				groups.Add(f)
+			}
+			return err
+		})
+		found.Groups = groups.All()
+		return err
+	}, uow.ReadOnly())
+	if err != nil {
+		return found, fmt.Errorf("outboxstore: failure groups: %w", err)
+	}
+	return found, nil
+}
+
+// Attempts returns the errors of a message's last 10 rejections, newest first. They are kept after
+// the message is requeued, published or discarded, until [Store.Purge] deletes them.
+//
+// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3 is not applied, or
+// if the database role cannot read its tables.
+func (s *Store) Attempts(ctx context.Context, topic, messageID string) ([]inbox.Attempt, error) {
+	if err := s.validateOutbox(); err != nil {
+		return nil, err
+	}
+	attempts, err := s.optional.history.Attempts(ctx, "topic", topic, messageID)
+	if err != nil {
+		return nil, fmt.Errorf("outboxstore: read attempts: %w", err)
+	}
+	return attempts, nil
+}

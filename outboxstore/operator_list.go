@@ -1,0 +1,247 @@
+package outboxstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// State is the state of an outbox row. A pending row becomes leased when it is claimed. A leased
+// row becomes published or dead, or is claimed again after its lease is released or expires. A
+// published row is eventually purged. A dead row is requeued, discarded or purged.
+type State string
+
+// The states of a row.
+const (
+	// Pending rows are not leased, published or dead. They include scheduled and retrying rows,
+	// which may not be due yet.
+	Pending State = "pending"
+	// Leased rows are running: a forwarder has claimed them for publishing.
+	Leased State = "leased"
+	// Forwarded rows are published, or canceled (see [Row.Canceled]). They are retained to detect
+	// duplicates.
+	Forwarded State = "forwarded"
+	// Dead rows were rejected too often or cannot be decoded. They are retained with their last
+	// error.
+	Dead State = "dead"
+	// Edited rows hold the original version of a message that [Store.Edit] changed. They are
+	// retained for 30 days plus the retention of published rows.
+	Edited State = "edited"
+)
+
+// Row is an outbox row, as returned by [Store.List] and [Store.Read].
+type Row struct {
+	// Seq is the row's sequence number. Requeuing a row assigns a new one.
+	Seq   int64
+	State State
+	// Envelope is the stored message. Its DueAt is the earliest time at which the row can be
+	// claimed.
+	Envelope Envelope
+	// Attempt is the number of times that the row was claimed. Rejections is the number of
+	// rejections, including publisher panics. Requeuing the row resets both to 0. Attempt omits
+	// claims that a forwarder released before the row was first passed to a publisher.
+	Attempt, Rejections int
+	// LastError is the error of the last rejection. Requeuing the row does not clear it.
+	LastError string
+	// Owner is the name of the forwarder that holds the row's lease, and LeaseUntil is when the
+	// lease expires. Both are set only for a leased row.
+	Owner      string
+	LeaseUntil time.Time
+	// FinishedAt is when the row was published or became dead. For an [Edited] row, it is the time
+	// of the edit.
+	FinishedAt time.Time
+	// By is the name of the editor. It is set only for an [Edited] row.
+	By string
+	// Fault is the decoding error if the row's metadata is malformed, and nil otherwise. Only
+	// another program can write such a row.
+	Fault error
+	// Canceled reports whether the message was canceled, by [Store.Cancel] or [Store.Erase]. The
+	// State of such a row is [Forwarded], and FinishedAt is the time of the cancellation.
+	Canceled bool
+	// Erased reports whether [Store.Erase] has removed the message's data.
+	Erased bool
+}
+
+// asEdited converts r to an [Edited] row if it is the original version of an edited message.
+// Originals are stored as published rows, with the time of the edit as their due time.
+func (r Row) asEdited() Row {
+	if topic, by, text, copied := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError); copied && r.State == Forwarded {
+		r.State, r.Envelope.Topic, r.By, r.LastError, r.FinishedAt = Edited, topic, by, text, r.Envelope.DueAt
+	}
+	return r
+}
+
+// failed reports whether the row is dead, or has been rejected and is still being retried.
+func (r Row) failed() bool {
+	return r.State == Dead || r.Rejections > 0 && (r.State == Pending || r.State == Leased)
+}
+
+// ErrNoRow is returned by Read if no row has the given sequence number. The row may have been
+// deleted, or requeued under a new number.
+var ErrNoRow = errors.New("outboxstore: row not found")
+
+// List returns one page of the rows that match filter, in Seq order. It does not return payloads;
+// use [Store.Read] for those.
+//
+// If filter.State is [Pending], [Leased] or [Dead], the cost of List does not depend on the number
+// of published rows.
+func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
+	rows, err := sift(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return s.list(ctx, f, false) })
+	if err == nil {
+		err = s.markRows(ctx, rows)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("outboxstore: list: %w", err)
+	}
+	return rows, nil
+}
+
+// Read returns the row with sequence number seq, including its payload. It returns [ErrNoRow] if
+// there is no such row.
+func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
+	rows, err := s.list(ctx, Filter{After: seq - 1, Limit: 1}, true)
+	if err == nil {
+		err = s.markRows(ctx, rows)
+	}
+	switch {
+	case err != nil:
+		return Row{}, fmt.Errorf("outboxstore: read: %w", err)
+	case len(rows) == 0 || rows[0].Seq != seq:
+		return Row{}, ErrNoRow
+	}
+	return rows[0], nil
+}
+
+func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
+	if err := f.prepare(); err != nil {
+		return nil, err
+	}
+	args := []any{string(f.State), f.After, f.Topic, f.Tenant, f.OrderingKey, f.Error, f.Age.Microseconds(), f.Limit, payload}
+	err = s.own(ctx, func(ctx context.Context) error {
+		found = nil
+		return s.rows(ctx, "list", args, func(scan scanFunc) error {
+			var r record
+			var row Row
+			var state string
+			var owner, lastError *string
+			var until, finished storage.Time
+			err := scan(append(r.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
+			if err != nil {
+				return err
+			}
+			row.Seq, row.State, row.Owner, row.LastError = r.seq, State(state), value(owner), value(lastError)
+			row.LeaseUntil, row.FinishedAt = until.UTC(), finished.UTC()
+			row.Envelope, row.Fault = r.envelope()
+			found = append(found, row.asEdited())
+			return nil
+		})
+	}, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
+	return found, err
+}
+
+// Filter selects the rows that match all of its nonzero fields. The zero value matches all rows.
+type Filter struct {
+	// State selects the rows in this state. If it is empty, rows in any state match, except that a
+	// filter with a Topic omits [Edited] rows (the saved originals of edited messages). Set State
+	// to Edited to list those by topic.
+	State                      State
+	Topic, Tenant, OrderingKey string
+	// Error selects the rows whose last error contains this text.
+	Error string
+	// Group selects the rows of a failure group. Set it to the Error of an [inbox.FailureGroup]
+	// returned by [Store.FailureGroups].
+	Group string
+	// Age selects the rows that were published or became dead at least this long ago, on the
+	// database clock. For pending and leased rows, the age is measured from the due time.
+	Age time.Duration
+	// After selects the rows with a greater Seq. For pagination, set it to the Seq of the last row
+	// of the previous page.
+	After int64
+	// Limit is the page size. It must not exceed [MaxPage]. Defaults to 100.
+	Limit int
+}
+
+// MaxPage is the maximum page size for List, RequeueAll and DiscardAll.
+const MaxPage = 1000
+
+func (f *Filter) prepare() error {
+	if f.Limit == 0 {
+		f.Limit = 100
+	}
+	var errs []error
+	fault := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("outboxstore: Filter."+format, args...))
+	}
+	if !slices.Contains([]State{"", Pending, Leased, Forwarded, Dead, Edited}, f.State) {
+		fault("State must be pending, leased, forwarded, dead, edited or an empty string, got %q", inbox.Clean(string(f.State), 64))
+	}
+	for _, text := range []struct{ field, value string }{
+		{"Topic", f.Topic}, {"Tenant", f.Tenant}, {"OrderingKey", f.OrderingKey}, {"Error", f.Error}, {"Group", f.Group},
+	} {
+		if found := inbox.TextFault(text.value, MaxErrorLength); found != "" {
+			fault("%s %s", text.field, found)
+		}
+	}
+	if f.Age < 0 {
+		fault("Age must not be negative, got %s", f.Age)
+	}
+	if f.Limit < 1 || f.Limit > MaxPage {
+		fault("Limit must be between 1 and %d, got %d; use 0 for the default of 100", MaxPage, f.Limit)
+	}
+	return errors.Join(errs...)
+}
+
+// sift returns one page of the rows that match f. The database cannot evaluate two kinds of filter
+// exactly, so sift queries a superset and filters it in Go:
+//
+//   - For Filter.Group, it queries the rows whose error contains a fixed part of the group's error
+//     pattern.
+//   - For the states [Forwarded] and [Edited], the query returns both kinds of row, because the
+//     saved original of an edited message is stored as a published row.
+func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]Row, error)) (found []Row, err error) {
+	if err := f.prepare(); err != nil {
+		return nil, err
+	}
+	wider := f
+	if f.Group != "" {
+		wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, fingerprint.Literal(f.Group)), MaxPage
+	}
+	if f.State == Edited {
+		wider.State, wider.Topic, wider.Error, wider.Age, wider.Limit = Forwarded, "", cmp.Or(wider.Error, rowformat.EditorLine("")), 0, MaxPage
+	}
+	for {
+		rows, err := list(ctx, wider)
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range rows {
+			wider.After = row.Seq
+			if !f.means(row) {
+				continue
+			}
+			if found = append(found, row); len(found) == f.Limit {
+				return found, nil
+			}
+		}
+		if len(rows) < wider.Limit {
+			return found, nil
+		}
+	}
+}
+
+// means reports whether row matches the parts of the filter that the database cannot evaluate.
+func (f Filter) means(row Row) bool {
+	return (f.State == "" || f.State == row.State) &&
+		(f.State != Edited || (f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age) &&
+		(f.Group == "" || row.failed() && fingerprint.Matches(f.Group, row.LastError))
+}

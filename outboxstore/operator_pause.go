@@ -1,0 +1,72 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+// Pause is the argument of [Store.Pause].
+// The alias is for programs in which a variable named inbox hides the package.
+type Pause = inbox.Pause
+
+// Pause stops every forwarder of this outbox from publishing the topic p.Name, within 5 seconds and
+// until [Store.Resume] is called. A name that ends in "*" is a prefix, so "*" pauses all topics.
+// Messages can still be appended. Pause reports false, and changes nothing, if the name is already
+// paused.
+//
+// Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
+// the database lacks migration 3, or the role lacks privileges on its tables.
+func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
+	if err := checkPause(s.validatePauses(), p.Name); err != nil {
+		return false, err
+	}
+	if changed, err = s.optional.pauses.Pause(ctx, p); err != nil {
+		return false, fmt.Errorf("outboxstore: pause topic: %w", err)
+	}
+	return changed, nil
+}
+
+// Resume ends the pause with exactly this name, and reports whether there was one. The topic stays
+// paused if the prefix of another pause matches it. See [Store.Pause].
+func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err error) {
+	if err := checkPause(s.validateOutbox(), topic); err != nil {
+		return false, err
+	}
+	if changed, err = s.optional.pauses.Resume(ctx, topic); err != nil {
+		return false, fmt.Errorf("outboxstore: resume topic: %w", err)
+	}
+	return changed, nil
+}
+
+// Pauses returns the paused topics, sorted by name. See [Store.Pause].
+func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
+	if err := s.validatePauses(); err != nil {
+		return nil, err
+	}
+	list, err := s.optional.pauses.Pauses(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("outboxstore: read pauses: %w", err)
+	}
+	return list, nil
+}
+
+// validatePauses also fails if the dialect cannot exclude topics from a claim.
+func (s *Store) validatePauses() error {
+	if err := s.validateOutbox(); err != nil || canFilter(s.sql) {
+		return err
+	}
+	return fmt.Errorf("outboxstore: pausing topics requires the statements claim_topics, claimable_keys and clock, "+
+		"but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect: %w", errors.ErrUnsupported)
+}
+
+// checkPause returns the store's error, if there is one, or else the error for an invalid name.
+func checkPause(storeErr error, topic string) error {
+	if fault := storage.ExceptTopics(topic).Fault(); storeErr == nil && fault != "" {
+		return errors.New("outboxstore: the pause " + fault)
+	}
+	return storeErr
+}

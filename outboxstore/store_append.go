@@ -1,0 +1,467 @@
+package outboxstore
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Outcome indicates whether an appended envelope was inserted or was a duplicate.
+type Outcome int
+
+const (
+	// Enqueued means that a new row was inserted. It becomes visible to other transactions on
+	// commit.
+	Enqueued Outcome = iota + 1
+	// AlreadyEnqueued means that the message is a duplicate of a message in the outbox, which may
+	// or may not have been published yet.
+	AlreadyEnqueued
+)
+
+// String returns "enqueued" or "already enqueued".
+func (o Outcome) String() string {
+	switch o {
+	case Enqueued:
+		return "enqueued"
+	case AlreadyEnqueued:
+		return "already enqueued"
+	}
+	return fmt.Sprintf("Outcome(%d)", int(o))
+}
+
+// Result is the result of appending one envelope.
+type Result struct {
+	Outcome Outcome
+	// Envelope is the caller's envelope, with the same Message pointer, if a new row was inserted.
+	// For a duplicate, it is the envelope that was stored earlier.
+	Envelope Envelope
+	// Seq is the row's sequence number. Rows with the same ordering key are published in Seq order.
+	Seq int64
+	// Conflict is true if the envelope is a duplicate and its payload differs from the stored
+	// payload. It is also true if the stored message was canceled, because neither message is then
+	// published. An erased payload is not compared.
+	Conflict bool
+
+	mark mark
+}
+
+// applyMark adjusts the result for a duplicate of a canceled or erased message.
+func (r *Result) applyMark(m mark) {
+	r.mark, r.Conflict = m, m.canceled || r.Conflict && !m.erased
+}
+
+// Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of
+// envelopes and returns one result for each, in the same order. It returns [uow.ErrNoTransaction]
+// if ctx has no unit of work. All envelopes are validated before any is written; see [ErrInvalid].
+//
+// An envelope is a duplicate if the outbox has a message with the same topic and ID, or with the
+// same tenant and idempotency key. A duplicate is not an error: its result is [AlreadyEnqueued] and
+// contains the stored message. The same applies to an envelope that duplicates an earlier envelope
+// of the same call. A duplicate of a canceled message is never published; see [Result.Conflict].
+//
+// At Read Committed, a duplicate leaves the transaction usable. At stricter isolation levels, a
+// duplicate of a row that was committed after the transaction's snapshot causes a serialization
+// failure.
+//
+// If two transactions append the same message concurrently, the second waits for the first to end,
+// for at most [LockWait].
+func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	if _, err := s.work.Conn(ctx); err != nil {
+		return nil, err
+	}
+	envelopes = withDelays(ctx, envelopes)
+	if err := s.limits.check(envelopes); err != nil || len(envelopes) == 0 {
+		return nil, err
+	}
+	b := newBatch(envelopes, s.queue == nil)
+	open := b.firsts
+	for try := 0; len(open) > 0; try++ {
+		if try == appendTries {
+			return nil, s.vanishing(ctx)
+		}
+		collided, err := s.insert(ctx, b, open)
+		if err != nil {
+			return nil, fmt.Errorf("outboxstore: append: %w", s.explainNumber(err))
+		}
+		b.collided = b.collided || len(collided) > 0
+		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
+		// rolled back, the next iteration inserts the envelope again.
+		open, err = s.find(ctx, b, collided)
+		if err != nil {
+			return nil, fmt.Errorf("outboxstore: append: read duplicate rows: %w", err)
+		}
+	}
+	b.repeat()
+	duplicate := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
+	if err := applyMarks(ctx, s, b.results, duplicate, (*Result).applyMark); err != nil {
+		return nil, fmt.Errorf("outboxstore: append: %w", err)
+	}
+	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due, s.rewindKeys(b.results)); err != nil {
+		return nil, err
+	}
+	return b.results, nil
+}
+
+// AppendTx is like [Store.Append], but uses the caller's transaction tx, such as a *sql.Tx or
+// *sqlx.Tx. AppendTx never commits tx. On an error, it rolls back only its own inserts.
+//
+// The library cannot observe the caller's commit. On PostgreSQL, notifications wake the forwarders
+// if it follows promptly. Otherwise they find the rows by polling.
+func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (results []Result, err error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	err = s.work.Join(ctx, tx, func(ctx context.Context) error {
+		results, err = s.Append(ctx, envelopes...)
+		return err
+	})
+	return results, err
+}
+
+// AppendOwn is like [Store.Append], but uses a new transaction and ignores any transaction in ctx.
+// If it returns a nil error, the rows are committed. It retries after a serialization failure or a
+// deadlock.
+func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
+	err = s.ownPlain(ctx, func(ctx context.Context) error {
+		results, err = s.Append(ctx, envelopes...)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return results, nil
+}
+
+// appendTries is the maximum number of insert attempts in one Append call. An insert is repeated if
+// it conflicted with a row that disappeared before Append could read that row.
+const appendTries = 5
+
+// errVanishing is returned when, appendTries times in a row, an insert conflicted with a row that
+// was gone when Append tried to read it.
+var errVanishing = errors.New("outboxstore: append: conflicting rows were repeatedly deleted before they could be read; retry the transaction")
+
+// The steps of Append follow, in the order in which they run.
+
+// batch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
+type batch struct {
+	envelopes []Envelope
+	byTopic   bool             // whether the topic is part of a message's identity
+	slots     map[identity]int // the first slot with each identity; see [batch.slot]
+	firsts    []int            // slots that do not duplicate an earlier slot
+	earlier   map[int]int      // maps each duplicate slot to the slot that it duplicates
+	results   []Result         // indexed by slot; Outcome is zero until the result is known
+	due       []int64          // due times of the inserted rows, in microseconds
+	collided  bool             // whether an envelope conflicted with a stored row
+}
+
+// newBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
+// same call.
+func newBatch(envelopes []Envelope, byTopic bool) *batch {
+	b := &batch{envelopes: envelopes, byTopic: byTopic, results: make([]Result, len(envelopes))}
+	if len(envelopes) == 1 { // the common case, which needs no maps
+		b.firsts = []int{0}
+		return b
+	}
+	b.slots, b.earlier = make(map[identity]int, len(envelopes)), map[int]int{}
+slots:
+	for i := range envelopes {
+		ids := b.identities(i)
+		for _, id := range ids {
+			if first, repeats := b.slots[id]; repeats {
+				b.earlier[i] = first
+				continue slots
+			}
+		}
+		for _, id := range ids {
+			b.slots[id] = i
+		}
+		b.firsts = append(b.firsts, i)
+	}
+	return b
+}
+
+// slot returns the index of the first envelope that has the deduplication key id.
+func (b *batch) slot(id identity) (i int, ok bool) {
+	if len(b.envelopes) == 1 {
+		return 0, slices.Contains(b.identities(0), id)
+	}
+	i, ok = b.slots[id]
+	return i, ok
+}
+
+// identities returns the deduplication keys of envelope i: its message ID and, if it has one, its
+// idempotency key.
+func (b *batch) identities(i int) []identity {
+	e := &b.envelopes[i]
+	if b.byTopic {
+		return e.identities(e.Topic)
+	}
+	return e.identities("")
+}
+
+// insert inserts the envelopes at the given indexes (slots). It returns the indexes of those that
+// conflicted with existing rows.
+//
+// On databases with concurrent writers, rows are inserted in deduplication key order to avoid
+// deadlocks. Their sequence numbers still follow the caller's order: if the rows need several
+// statements, insert reserves all the numbers first.
+func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []int, err error) {
+	rows, err := b.encode(ctx, slots)
+	if err != nil {
+		return nil, err
+	}
+	_, concurrent := s.sql["reserve"]
+	if concurrent {
+		slices.SortFunc(rows, func(x, y wireRow) int { return compare(b.identities(slots[x.N]), b.identities(slots[y.N])) })
+	}
+	chunks := cut(rows)
+	if concurrent && len(chunks) > 1 {
+		if err := s.number(ctx, rows); err != nil {
+			return nil, err
+		}
+	}
+	for _, chunk := range chunks {
+		if err := s.insertChunk(ctx, b, chunk); err != nil {
+			return nil, err
+		}
+	}
+	return b.open(slots), nil
+}
+
+// encode converts the envelopes at the given indexes to rows for the insert statement, in the same
+// order.
+func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
+	rows := make([]wireRow, len(slots))
+	for n, i := range slots {
+		e := &b.envelopes[i]
+		metadata, err := encodeMetadata(storedMetadata(ctx, e.Message))
+		if err != nil {
+			return nil, err
+		}
+		rows[n] = encodeRow(e, metadata)
+		rows[n].N = n
+	}
+	return rows, nil
+}
+
+// chunkRows and chunkBytes limit the size of one insert statement. They balance throughput against
+// the server's memory use.
+const (
+	chunkRows  = 1000
+	chunkBytes = 4 << 20
+)
+
+// cut splits rows into chunks, one per statement, and sets each row's Place within its chunk.
+func cut(rows []wireRow) (chunks [][]wireRow) {
+	from, size := 0, 0
+	for i := range rows {
+		bytes := len(rows[i].Payload)/2 + len(rows[i].Metadata)
+		if i-from == chunkRows || i > from && size+bytes > chunkBytes {
+			chunks = append(chunks, rows[from:i])
+			from, size = i, 0
+		}
+		rows[i].Place = i - from
+		size += bytes
+	}
+	return append(chunks, rows[from:])
+}
+
+// number reserves sequence numbers and assigns them to rows in the caller's order.
+func (s *Store) number(ctx context.Context, rows []wireRow) error {
+	var numbers []int64
+	err := s.rows(ctx, "reserve", []any{len(rows)}, func(scan scanFunc) error {
+		var seq int64
+		err := scan(&seq)
+		numbers = append(numbers, seq)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if len(numbers) != len(rows) {
+		return fmt.Errorf("the database reserved %d sequence numbers, expected %d", len(numbers), len(rows))
+	}
+	slices.Sort(numbers)
+	for i := range rows {
+		rows[i].Seq = &numbers[rows[i].N]
+	}
+	return nil
+}
+
+// insertChunk inserts rows with one statement and records the results of the new rows.
+func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error {
+	statement, args, err := s.inserting(rows)
+	if err != nil {
+		return err
+	}
+	// A message that is added to the durable inbox also needs a deduplication record in
+	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
+	// statement inserts those records first.
+	if _, needed := s.sql["ledger"]; needed {
+		if err := s.rows(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
+			return err
+		}
+	}
+	return s.rows(ctx, statement, args, func(scan scanFunc) error {
+		var fresh, restored *string
+		if err := scan(&fresh, &restored); err != nil || fresh == nil {
+			return err
+		}
+		return b.enqueued(*fresh)
+	})
+}
+
+// inserting returns the name and arguments of the statement that inserts rows.
+func (s *Store) inserting(rows []wireRow) (statement string, args []any, err error) {
+	bound, r := lockBound(s.limits.lockWait), rows[0]
+	if _, has := s.sql["append_one"]; has && len(rows) == 1 && r.Seq == nil {
+		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Payload, r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil
+	}
+	list, err := encodeList(rows)
+	return "append", s.scoped(bound, list), err
+}
+
+func lockBound(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
+
+// enqueued records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
+// due] arrays.
+func (b *batch) enqueued(fresh string) error {
+	var rows [][4]json.RawMessage
+	if err := json.Unmarshal([]byte(fresh), &rows); err != nil {
+		return err
+	}
+	for _, row := range rows {
+		var (
+			seq, due  int64
+			topic, id string
+		)
+		for column, dest := range []any{&seq, &topic, &id, &due} {
+			if err := json.Unmarshal(row[column], dest); err != nil {
+				return err
+			}
+		}
+		i, ok := b.slot(identity{"id", topic, id})
+		if !ok {
+			return fmt.Errorf("the insert returned row %d, which matches no envelope", seq)
+		}
+		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: seq}
+		b.due = append(b.due, due)
+	}
+	return nil
+}
+
+// open returns those of the given envelope indexes that have no result yet.
+func (b *batch) open(slots []int) []int {
+	var open []int
+	for _, i := range slots {
+		if b.results[i].Outcome == 0 {
+			open = append(open, i)
+		}
+	}
+	return open
+}
+
+// find reads the existing rows that the envelopes at the indexes in collided conflicted with, and
+// records those envelopes as duplicates. It returns the indexes for which no row was found.
+func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int, err error) {
+	for part := range slices.Chunk(collided, chunkRows) {
+		wanted := make([]wireIdentity, len(part))
+		for n, i := range part {
+			e := &b.envelopes[i]
+			wanted[n] = wireIdentity{N: i, Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey)}
+		}
+		list, err := encodeList(wanted)
+		if err != nil {
+			return nil, err
+		}
+		if _, needed := s.sql["before_find"]; needed {
+			if err := s.rows(ctx, "before_find", s.scoped(list), func(scanFunc) error { return nil }); err != nil {
+				return nil, err
+			}
+		}
+		err = s.rows(ctx, "find", s.scoped(list), func(scan scanFunc) error {
+			var i int
+			var r record
+			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
+				return err
+			}
+			e, _ := r.envelope() // a decoding error is reported when the row is published
+			b.stored(i, e, r.seq)
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return b.open(collided), nil
+}
+
+// stored marks envelope i as a duplicate of e, the envelope in row seq, and records whether their
+// payloads differ. A seq of 0 means that e's payload is unknown, so no difference is recorded.
+func (b *batch) stored(i int, e Envelope, seq int64) {
+	b.results[i] = Result{
+		Outcome: AlreadyEnqueued, Envelope: e, Seq: seq,
+		Conflict: seq != 0 && !bytes.Equal(e.Message.Payload, b.envelopes[i].Message.Payload),
+	}
+}
+
+// repeat sets the results of the envelopes that duplicate an earlier envelope of the same Append
+// call.
+func (b *batch) repeat() {
+	for i, first := range b.earlier {
+		b.stored(i, b.results[first].Envelope, b.results[first].Seq)
+		b.results[i].applyMark(b.results[first].mark)
+	}
+}
+
+// explainNumber adds a remedy to a primary key violation during an append. Such a violation means
+// that the table's sequence issues numbers that are already in use. A duplicate message cannot be
+// the cause, because the insert skips duplicates without an error.
+func (s *Store) explainNumber(err error) error {
+	const uniqueViolation = "23505"
+	var server interface{ SQLState() string }
+	_, numbered := s.sql["behind"]
+	// Check the constraint name too, because the violation could come from another table that a
+	// trigger writes to.
+	if numbered && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
+		strings.Contains(err.Error(), s.work.Dialect().Names().Rewrite(s.table()+"_pkey")) {
+		return fmt.Errorf("%w; %w", s.errBehind(), err)
+	}
+	return err
+}
+
+// vanishing returns the error for an append that repeatedly conflicted with rows that it could not
+// find. It checks whether the cause is a sequence that issues numbers already in use.
+func (s *Store) vanishing(ctx context.Context) error {
+	if _, numbered := s.sql["behind"]; !numbered {
+		return errVanishing
+	}
+	var behind *bool
+	if err := s.rows(ctx, "behind", nil, func(scan scanFunc) error { return scan(&behind) }); err != nil {
+		return fmt.Errorf("%w: %w", errVanishing, err)
+	}
+	if behind != nil && *behind {
+		return fmt.Errorf("outboxstore: append: %w", s.errBehind())
+	}
+	return errVanishing
+}
+
+func (s *Store) table() string {
+	if s.queue != nil {
+		return "inbox_stored"
+	}
+	return "outbox_messages"
+}
+
+func (s *Store) errBehind() error {
+	table := s.work.Dialect().Names().Rewrite(s.table())
+	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
+}
