@@ -96,7 +96,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	plan, interrupt, routerPauses := internal.InboxPlanIn(ctx), internal.InterruptIn(ctx), internal.PausesIn(ctx)
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
-	places := make(chan struct{}, s.cfg.Workers)
+	workerSlots := make(chan struct{}, s.cfg.Workers)
 	queues := map[string]outboxstore.Source{consumer: s.store.openQueue(consumer)}
 	var retries *listener
 	if queue := s.store.openRetries(consumer, topic); queue != nil {
@@ -107,11 +107,11 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	var running sync.WaitGroup
 	paused := pausesOf(s.store, routerPauses)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), places: places, out: out, pauses: paused, plan: plan}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
 		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
 		cfg := s.cfg.forwarder()
 		if name != consumer {
-			cfg = s.cfg.waiting()
+			cfg = s.cfg.retryForwarder()
 		}
 		forwarder, err := outboxstore.NewConsumer(s.watch(name, pausable{d.source, s.store, consumer, paused}, routerPauses), consumer, d.deliver, cfg)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
@@ -275,10 +275,10 @@ func (c SubscriberConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// waiting returns the settings for delivering from the retry queue, with no handler timeout and a
+// retryForwarder returns the settings for delivering from the retry queue, with no handler timeout and a
 // longer interval for its own polls. They can be rare because a timer wakes the subscriber for each
 // retry that this process schedules.
-func (c SubscriberConfig) waiting() outboxstore.ForwarderConfig {
+func (c SubscriberConfig) retryForwarder() outboxstore.ForwarderConfig {
 	cfg := c.forwarder()
 	cfg.Poll = 3 * c.Poll
 	cfg.PublishTimeout = math.MaxInt64

@@ -28,17 +28,17 @@ import (
 // deliveries sends the messages of one queue (accepted messages or retries) to a subscription's
 // channel.
 type deliveries struct {
-	consumer string
-	queue    string // the consumer's own queue or its retry queue
-	source   *source
-	timeout  time.Duration   // SubscriberConfig.HandleTimeout, for accepted messages
-	ending   context.Context // canceled when the subscription ends
-	overdue  <-chan struct{} // closed when the router stops waiting for handlers
-	places   chan struct{}   // limits the concurrent deliveries of both queues
-	out      chan *message.Message
-	pauses   *pauses.Cache
-	plan     func() transport.InboxPlan
-	open     sync.WaitGroup
+	consumer    string
+	queue       string // the consumer's own queue or its retry queue
+	source      *source
+	timeout     time.Duration   // SubscriberConfig.HandleTimeout, for accepted messages
+	ending      context.Context // canceled when the subscription ends
+	overdue     <-chan struct{} // closed when the router stops waiting for handlers
+	workerSlots chan struct{}   // limits the concurrent deliveries of both queues
+	out         chan *message.Message
+	pauses      *pauses.Cache
+	plan        func() transport.InboxPlan
+	open        sync.WaitGroup
 
 	// See [deliveries.start].
 	fenced      atomic.Bool   // the handler's middlewares record the start
@@ -74,8 +74,8 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
 	select {
-	case d.places <- struct{}{}:
-		defer func() { <-d.places }()
+	case d.workerSlots <- struct{}{}:
+		defer func() { <-d.workerSlots }()
 	case <-d.ending.Done():
 		return errEnding
 	case <-ctx.Done():
@@ -113,7 +113,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	acked := d.answer(ctx, msg)
+	acked := d.awaitAck(ctx, msg)
 	defer d.firstAnswer.Do(func() { close(d.answered) })
 	switch {
 	case held.hasTransitioned():
@@ -159,10 +159,10 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	return held, state
 }
 
-// answer waits until msg is acked or nacked, and reports whether it was acked. It also returns
+// awaitAck waits until msg is acked or nacked, and reports whether it was acked. It also returns
 // false once ctx is done and the subscription has ended. Either one alone does not end the wait.
 // The router's close timeout always ends it.
-func (d *deliveries) answer(ctx context.Context, msg *message.Message) (acked bool) {
+func (d *deliveries) awaitAck(ctx context.Context, msg *message.Message) (acked bool) {
 	for _, done := range []<-chan struct{}{ctx.Done(), d.ending.Done()} {
 		select {
 		case <-msg.Acked():
@@ -290,7 +290,7 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 // statement to save, so its fence does not count as a start.
 func (d *deliveries) noteFence(held *claim, state *delivery.Delivery) {
 	_, inDatabase := held.store.lifecycle().(*Store)
-	if fences, _ := held.look(); inDatabase && fences > 0 && held.isSettled() && !held.retry && state.HasInbox {
+	if fences, _ := held.renewalState(); inDatabase && fences > 0 && held.isSettled() && !held.retry && state.HasInbox {
 		d.fenced.Store(true)
 	}
 }

@@ -23,7 +23,7 @@ func TestB4_SingleMessageUsesFenceOne(t *testing.T) {
 	} {
 		queries, err := test.dialect.Load("fence.sql")
 		require.NoError(t, err)
-		statement, _, err := (&Store{sql: queries}).fencing(test.leases)
+		statement, _, err := (&Store{sql: queries}).fenceStatement(test.leases)
 		require.NoError(t, err)
 		require.Equal(t, test.want, statement)
 	}

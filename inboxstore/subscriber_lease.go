@@ -117,10 +117,10 @@ func (c *claim) hasTransitioned() bool {
 	return c.moved
 }
 
-// look returns how many attempts were made to finish the message, and whether the subscriber must
+// renewalState returns how many attempts were made to finish the message, and whether the subscriber must
 // still renew the lease. Renewal is unnecessary while a handler's transaction locks the row, and
 // after the result of the delivery is stored.
-func (c *claim) look() (fences int, waits bool) {
+func (c *claim) renewalState() (fences int, renew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.fences, c.open == 0 && !c.settled
@@ -237,7 +237,7 @@ func (s *Store) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, e
 // complete marks messages as processed in the transaction of ctx, if their leases are still
 // current. It returns the row numbers of the messages that it marked.
 func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
-	statement, args, err := s.fencing(leases)
+	statement, args, err := s.fenceStatement(leases)
 	if err != nil {
 		return nil, err
 	}
@@ -263,9 +263,9 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 	return seqs, err
 }
 
-// fencing returns the name and arguments of the statement that marks the leased messages as
+// fenceStatement returns the name and arguments of the statement that marks the leased messages as
 // processed. fence_ledger takes the arguments of fence, so it rules out fence_one.
-func (s *Store) fencing(leases []outboxstore.Lease) (statement string, args []any, err error) {
+func (s *Store) fenceStatement(leases []outboxstore.Lease) (statement string, args []any, err error) {
 	if len(leases) == 1 && s.has("fence_one") && !s.has("fence_ledger") {
 		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}, nil
 	}

@@ -113,11 +113,11 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 	var waiting []outboxstore.Lease
 	before := map[outboxstore.Lease]int{}
 	for _, l := range leases {
-		fences, waits := 0, true
+		fences, renew := 0, true
 		if c := s.claim(l); c != nil {
-			fences, waits = c.look()
+			fences, renew = c.renewalState()
 		}
-		if waits {
+		if renew {
 			waiting = append(waiting, l)
 			before[l] = fences
 		}
@@ -128,8 +128,8 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 		if c == nil {
 			return true
 		}
-		fences, waits := c.look()
-		return waits && fences == before[l]
+		fences, renew := c.renewalState()
+		return renew && fences == before[l]
 	})
 }
 

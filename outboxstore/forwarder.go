@@ -152,7 +152,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	returned := false
 	defer func() {
 		if !returned { // the publisher panicked, or called runtime.Goexit
-			s.giveBackAll()
+			s.releaseAll()
 			_ = s.flush(ctx) // the panic takes precedence; unreleased leases expire
 		}
 	}()
@@ -161,14 +161,14 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 		if ctx.Err() != nil || s.broker.Down() {
 			break
 		}
-		if !it.waits() {
+		if !it.isQueued() {
 			continue // for example, an earlier row of its ordering key has failed
 		}
-		failed = errors.Join(failed, s.renewInTurn(ctx))
-		s.one(context.WithoutCancel(ctx), followers(items[i:]))
+		failed = errors.Join(failed, s.renewIfDue(ctx))
+		s.publishFirst(context.WithoutCancel(ctx), followers(items[i:]))
 	}
-	s.judge()
-	s.giveBackAll()
+	s.resolveSuspects()
+	s.releaseAll()
 	err = s.flush(ctx)
 	returned = true
 	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, failed, err, ctx.Err())

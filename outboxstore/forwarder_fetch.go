@@ -23,12 +23,12 @@ func (r *run) fetch(ctx context.Context) {
 	if r.polled {
 		idle = quickPolls // the shared poll covers the startup
 	}
-	var trouble trouble
+	var failures failureStreak
 	var timeout timeutil.Timeout
 	for ctx.Err() == nil {
-		limit, perKey, wait := r.next()
+		limit, perKey, wait := r.nextClaim()
 		if limit == 0 {
-			timeutil.Sleep(ctx, wait, r.room, r.again)
+			timeutil.Sleep(ctx, wait, r.room, r.claimNow)
 			continue
 		}
 		limit = min(limit, maxRows)
@@ -37,11 +37,11 @@ func (r *run) fetch(ctx context.Context) {
 		done()
 		if err != nil {
 			if ctx.Err() == nil {
-				timeutil.Sleep(ctx, trouble.failed(r.f, logClaimFailed, err))
+				timeutil.Sleep(ctx, failures.failed(r.f, logClaimFailed, err))
 			}
 			continue
 		}
-		trouble.over(r.f, logClaimRecovered)
+		failures.recovered(r.f, logClaimRecovered)
 		full := len(items) == limit
 		maxRows = cfg.Batch
 		if total, _ := sizes(slices.Values(items)); total >= cfg.BatchBytes {
@@ -81,9 +81,9 @@ func refillOf(of subject, batch int) refill {
 	return refill{minClaim: (batch + 1) / 2, minWrite: (batch + 7) / 8}
 }
 
-// next returns the row limits for the next claim. A limit of 0 means that the caller must not claim
+// nextClaim returns the row limits for the next claim. A limit of 0 means that the caller must not claim
 // yet, and should ask again after wait or when leased rows have been finished.
-func (r *run) next() (limit, perKey int, wait time.Duration) {
+func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
 	cfg := r.f.cfg
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,9 +148,9 @@ const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watch makes the commits of other processes wake the forwarder, until stop is called.
 func (r *run) watch(ctx context.Context) (stop func()) {
-	recheck := time.AfterFunc(math.MaxInt64, r.again.signal)
+	recheck := time.AfterFunc(math.MaxInt64, r.claimNow.signal)
 	unsubscribe := r.subscribe(ctx, func() {
-		r.again.signal()
+		r.claimNow.signal()
 		recheck.Reset(recheckAfter)
 	})
 	return func() { unsubscribe(); recheck.Stop() }
@@ -159,7 +159,7 @@ func (r *run) watch(ctx context.Context) (stop func()) {
 // subscribe calls notified for each notification about the forwarder's queue, until stop is called.
 func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
 	if queue, ok := r.f.source.(watchedQueue); ok && r.f.subject.consumer != "" {
-		stop, r.polled = queue.Watch(ctx, notified, r.again.signal)
+		stop, r.polled = queue.Watch(ctx, notified, r.claimNow.signal)
 		return stop
 	}
 	store, ok := r.f.source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
@@ -216,13 +216,13 @@ func (s *session) joinPeers() (leave func()) {
 	p := peersByStore.m[store]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.peers, p.wakes = p, append(p.wakes, s.again)
+	s.peers, p.wakes = p, append(p.wakes, s.claimNow)
 	return func() {
 		peersByStore.Lock()
 		defer peersByStore.Unlock()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.wakes = slices.DeleteFunc(p.wakes, func(w wake) bool { return w == s.again }); len(p.wakes) == 0 {
+		if p.wakes = slices.DeleteFunc(p.wakes, func(w wake) bool { return w == s.claimNow }); len(p.wakes) == 0 {
 			delete(peersByStore.m, store)
 		}
 	}
@@ -236,7 +236,7 @@ func (s *session) wakePeers() {
 	s.peers.mu.Lock()
 	defer s.peers.mu.Unlock()
 	for _, w := range s.peers.wakes {
-		if w != s.again {
+		if w != s.claimNow {
 			w.signal()
 		}
 	}
@@ -247,7 +247,7 @@ func (s *session) awaitRows(ctx context.Context, d time.Duration) {
 	select {
 	case <-s.f.source.Wake():
 		s.wakePeers()
-	case <-s.again:
+	case <-s.claimNow:
 	case <-time.After(d):
 	case <-ctx.Done():
 	}

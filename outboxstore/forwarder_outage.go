@@ -27,7 +27,7 @@ func (it *item) outageRow() outage.Row {
 func (s *session) deferLane(lane []*item) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !lane[0].waits() {
+	if !lane[0].isQueued() {
 		return false
 	}
 	row, now := lane[0].outageRow(), time.Now()
@@ -53,7 +53,7 @@ func (s *session) busy(lane []*item, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
 	if s.f.breakers.Open(c.Envelope.Topic, now) {
-		s.f.logError(logTopicBusy, brief(err), s.f.fields(c))
+		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
 	}
 	s.release(lane, s.f.breakers.Defer(lane[0].outageRow(), true, now))
 }
@@ -64,7 +64,7 @@ func (s *session) unavailable(lane []*item, err error, now time.Time) {
 	s.f.count(s.f.metrics.Unavailable, c)
 	s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
 	s.f.failing.Store(s)
-	s.goDown(err, s.broker.Unavailable(c.Lease.Seq, err, now))
+	s.brokerDown(err, s.broker.Unavailable(c.Lease.Seq, err, now))
 }
 
 // suspicion is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
@@ -91,7 +91,7 @@ func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 	s.suspects = append(s.suspects, suspicion{lane: lane, err: err, since: now})
 	row := lane[0].outageRow()
 	if tripped := s.broker.Unclassified(row.Seq, err, s.throttle.Failed(row, started, now), now); tripped {
-		s.goDown(err, tripped)
+		s.brokerDown(err, tripped)
 	} else if s.broker.Down() {
 		s.releaseSuspects()
 	}
@@ -100,37 +100,37 @@ func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 	}
 }
 
-// alive records that the broker responded, which ends an outage.
-func (s *session) alive() {
+// brokerResponded records that the broker responded, which ends an outage.
+func (s *session) brokerResponded() {
 	if s.broker.Responded() {
 		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
-		s.again.signal()
+		s.claimNow.signal()
 	}
 	s.brokerErr = nil
 }
 
-// goDown records a broker outage, which stops publishing. Rows that failed earlier for an unknown
+// brokerDown records a broker outage, which stops publishing. Rows that failed earlier for an unknown
 // reason are released without counting a rejection, because the outage explains their failure.
 // tripped is false if the detector was already down.
-func (s *session) goDown(err error, tripped bool) {
+func (s *session) brokerDown(err error, tripped bool) {
 	s.brokerErr = fmt.Errorf("outboxstore: the broker is unavailable: %w", err)
 	if tripped {
-		logBrokerUnavailable.Log(s.f.cfg.Logger, brief(err), watermill.LogFields{"times": s.broker.Trips()})
-		s.again.signal()
+		logBrokerUnavailable.Log(s.f.cfg.Logger, truncateError(err), watermill.LogFields{"times": s.broker.Trips()})
+		s.claimNow.signal()
 	}
 	s.releaseSuspects()
 }
 
-// judgeSuspects counts a rejection for each row that failed for an unknown reason, if another row
+// rejectSuspects counts a rejection for each row that failed for an unknown reason, if another row
 // has been published since its claim, which shows that the broker was available. The other failed
 // rows stay undecided. During shutdown, all of them are released without a rejection instead.
-func (s *session) judgeSuspects() {
+func (s *session) rejectSuspects() {
 	if s.ending.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
 		s.releaseSuspects()
 	}
 	left := s.suspects[:0]
 	for _, suspect := range s.suspects {
-		if s.published > suspect.lane[0].before {
+		if s.published > suspect.lane[0].publishedBefore {
 			s.reject(suspect.lane, suspect.err, s.f.cfg.unclassifiedPolicy())
 		} else {
 			left = append(left, suspect)
@@ -148,19 +148,19 @@ func (s *session) releaseSuspects() {
 	s.suspects = nil
 }
 
-// judge is called when publishing ends, and decides the rows that failed for an unknown reason.
-// [session.judgeSuspects] counts a rejection for those whose message was the cause. The rest are
+// resolveSuspects is called when publishing ends, and decides the rows that failed for an unknown reason.
+// [session.rejectSuspects] counts a rejection for those whose message was the cause. The rest are
 // released for a later retry, without a rejection.
-func (s *session) judge() {
+func (s *session) resolveSuspects() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.conclude()
+	s.resolveSuspectsLocked()
 }
 
-func (s *session) conclude() {
-	s.judgeSuspects()
+func (s *session) resolveSuspectsLocked() {
+	s.rejectSuspects()
 	for _, suspect := range s.suspects {
-		s.f.logError(logFailureUnclassified, brief(suspect.err), s.f.fields(suspect.lane[0].claimed))
+		s.f.logError(logFailureUnclassified, truncateError(suspect.err), s.f.fields(suspect.lane[0].claimed))
 		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
 	}
 	if len(s.suspects) > 0 {
@@ -169,15 +169,15 @@ func (s *session) conclude() {
 	}
 }
 
-// judgeLate rejects or releases all rows that failed for an unknown reason, once any of them has
+// resolveOverdueSuspects rejects or releases all rows that failed for an unknown reason, once any of them has
 // been undecided for longer than PublishTimeout. Without this timeout, another row's stuck publish
 // call could postpone the decision indefinitely.
-func (s *session) judgeLate() {
+func (s *session) resolveOverdueSuspects() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, suspect := range s.suspects {
 		if time.Since(suspect.since) > s.f.cfg.PublishTimeout {
-			s.conclude()
+			s.resolveSuspectsLocked()
 			return
 		}
 	}

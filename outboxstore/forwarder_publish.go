@@ -30,15 +30,15 @@ func outgoing(ctx context.Context, e Envelope) *message.Message {
 	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
 	m.Metadata = maps.Clone(e.Message.Metadata)
 	m.SetContext(ctx)
-	say := func(key, text string) {
+	add := func(key, text string) {
 		if _, own := m.Metadata[key]; text != "" && !own {
 			m.Metadata[key] = text
 		}
 	}
-	say(MetadataContentType, e.ContentType)
-	say(MetadataSource, e.Source)
+	add(MetadataContentType, e.ContentType)
+	add(MetadataSource, e.Source)
 	if !e.OccurredAt.IsZero() {
-		say(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
+		add(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
 	}
 	delivery.SetRowOptions(m, e.options(false))
 	return m
@@ -81,12 +81,12 @@ type EachPublisher interface {
 // groupSize is the maximum number of rows in one call to an [EachPublisher].
 const groupSize = 64
 
-// group publishes rows of one topic with a single PublishEach call.
-func (r *run) group(publishing context.Context, group []*item) {
+// publishGroup publishes rows of one topic with a single PublishEach call.
+func (r *run) publishGroup(publishing context.Context, group []*item) {
 	r.begin()
 	defer r.end()
 	if r.mustStop() || r.paused(group[0]) {
-		r.giveBack(group)
+		r.releaseQueued(group)
 		return
 	}
 	group = slices.DeleteFunc(group, func(it *item) bool {
@@ -96,7 +96,7 @@ func (r *run) group(publishing context.Context, group []*item) {
 		if r.start(it) {
 			return false
 		}
-		r.giveBack([]*item{it})
+		r.releaseQueued([]*item{it})
 		return true
 	})
 	if len(group) == 0 {
@@ -122,7 +122,7 @@ func (r *run) group(publishing context.Context, group []*item) {
 	}()
 	errs := r.f.each.PublishEach(group[0].claimed.Envelope.Topic, messages...)
 	for i := range group {
-		err := errNoAnswer
+		err := errNoResult
 		if i < len(errs) {
 			err = r.f.applyClassify(publishing, group[i].claimed, errs[i])
 		}
@@ -136,5 +136,5 @@ func (r *run) group(publishing context.Context, group []*item) {
 	}
 }
 
-// errNoAnswer is used for a message for which PublishEach returned no result.
-var errNoAnswer = errors.New("outboxstore: PublishEach returned fewer results than messages")
+// errNoResult is used for a message for which PublishEach returned no result.
+var errNoResult = errors.New("outboxstore: PublishEach returned fewer results than messages")

@@ -50,8 +50,8 @@ func (f *Forwarder) Run(ctx context.Context) error {
 
 	r.startWorker = func() { r.workers.Go(func() { r.worker(publishing, stop) }) }
 	var keepers sync.WaitGroup
-	keepers.Go(func() { r.write(keeping) })
-	keepers.Go(func() { r.keep(keeping) })
+	keepers.Go(func() { r.writeOutcomes(keeping) })
+	keepers.Go(func() { r.renewLeases(keeping) })
 	if f.subject.consumer == "" {
 		keepers.Go(func() { r.watchPauses(fetching) })
 	}
@@ -60,11 +60,11 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	r.fetch(fetching)
 	keepers.Go(stopWatching) // concurrently, so that it does not delay the drain
 	end := time.Now().Add(f.cfg.DrainTimeout)
-	defer time.AfterFunc(f.cfg.DrainTimeout+lastWrites, giveUp).Stop()
+	defer time.AfterFunc(f.cfg.DrainTimeout+finalWriteTimeout, giveUp).Stop()
 	r.stopQueue()
-	r.waitFor(end, abort)
-	r.judge()
-	r.giveBackAll()
+	r.drain(end, abort)
+	r.resolveSuspects()
+	r.releaseAll()
 	endKeeping()
 	keepers.Wait()
 	err := r.lastFlush(writing, end)
@@ -74,16 +74,16 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	return err
 }
 
-// lastWrites is the time allowed at shutdown, after DrainTimeout, for recording the last publish
+// finalWriteTimeout is the time allowed at shutdown, after DrainTimeout, for recording the last publish
 // results in the table.
-const lastWrites = 5 * time.Second
+const finalWriteTimeout = 5 * time.Second
 
 // run is the state of one Run call: its leased rows and its goroutines, which work concurrently:
 //
 //   - [run.fetch] claims rows and queues them.
 //   - The workers publish the queued rows.
-//   - [run.write] records the results in the table.
-//   - [run.keep] renews the leases.
+//   - [run.writeOutcomes] records the results in the table.
+//   - [run.renewLeases] renews the leases.
 //   - [run.watchPauses] applies pauses and resumes.
 type run struct {
 	*session
@@ -110,13 +110,13 @@ func (r *run) stopQueue() {
 	r.mu.Unlock()
 	close(r.queue)
 	for rows := range r.queue {
-		r.giveBack(rows)
+		r.releaseQueued(rows)
 	}
 }
 
-// waitFor waits during shutdown until the workers exit. If they are still running at the time end,
+// drain waits during shutdown until the workers exit. If they are still running at the time end,
 // it cancels their publish calls and waits up to one more second.
-func (r *run) waitFor(end time.Time, abort context.CancelFunc) {
+func (r *run) drain(end time.Time, abort context.CancelFunc) {
 	done := make(chan struct{})
 	go func() { r.workers.Wait(); close(done) }()
 	const moment = time.Second
@@ -151,25 +151,25 @@ func (r *run) panicValue() any {
 	return r.panicking
 }
 
-// databasePause is the maximum backoff while the database is unavailable. It is short so that work
+// maxDatabaseBackoff is the maximum backoff while the database is unavailable. It is short so that work
 // resumes quickly after a failover.
-const databasePause = 5 * time.Second
+const maxDatabaseBackoff = 5 * time.Second
 
-// trouble counts consecutive failures of one database operation. To limit logging during a long
+// failureStreak counts consecutive failures of one database operation. To limit logging during a long
 // outage, only the first five failures and then every sixth are logged. At the maximum backoff,
 // that is about twice a minute.
-type trouble int
+type failureStreak int
 
-func (t *trouble) failed(f *Forwarder, line logline.Error, err error) (pause time.Duration) {
-	high := min(databasePause, f.cfg.MaxPause)
-	pause = outage.Backoff(min(time.Second, high), high, int(*t))
+func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
+	high := min(maxDatabaseBackoff, f.cfg.MaxPause)
+	backoff = outage.Backoff(min(time.Second, high), high, int(*t))
 	if *t++; *t <= 5 || *t%6 == 0 {
-		f.logError(line, brief(err), watermill.LogFields{"failures": int(*t), "pause": pause.String()})
+		f.logError(line, truncateError(err), watermill.LogFields{"failures": int(*t), "pause": backoff.String()})
 	}
-	return pause
+	return backoff
 }
 
-func (t *trouble) over(f *Forwarder, line logline.Info) {
+func (t *failureStreak) recovered(f *Forwarder, line logline.Info) {
 	if *t > 0 {
 		f.logInfo(line, watermill.LogFields{"failures": int(*t)})
 	}

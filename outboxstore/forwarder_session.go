@@ -11,21 +11,21 @@ import (
 
 // item is a row that this process has leased.
 type item struct {
-	claimed Claimed
-	bytes   int64     // size of payload and metadata when it was claimed
-	due     time.Time // when the row became due, on the local clock
-	until   time.Time // the earliest time at which the lease can expire, on the local clock
-	before  int64     // the session's count of published rows when this row was claimed
-	started time.Time // when publishing began; zero unless the row is being published
-	behind  []*item   // the later rows with the same ordering key
-	tried   bool      // publishing has begun under this lease
-	done    bool      // published, failed, released, lost, or blocked by a failed row
+	claimed         Claimed
+	bytes           int64     // size of payload and metadata when it was claimed
+	due             time.Time // when the row became due, on the local clock
+	until           time.Time // the earliest time at which the lease can expire, on the local clock
+	publishedBefore int64     // the session's count of published rows when this row was claimed
+	started         time.Time // when publishing began; zero unless the row is being published
+	followers       []*item   // the later rows with the same ordering key
+	tried           bool      // publishing has begun under this lease
+	done            bool      // published, failed, released, lost, or blocked by a failed row
 
 	unclaimed bool // released by [session.unclaim]
 }
 
-// waits reports whether the row is still queued for publishing.
-func (it *item) waits() bool { return !it.done && it.started.IsZero() }
+// isQueued reports whether the row is still queued for publishing.
+func (it *item) isQueued() bool { return !it.done && it.started.IsZero() }
 
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
@@ -51,16 +51,16 @@ type session struct {
 	addedWorkers, successes int
 	backedOff               bool
 
-	writing sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
-	changed wake       // signaled when there are outcomes to write
-	room    wake       // signaled when outcomes were written, so fewer rows are held
-	again   wake       // signaled to claim early, such as when a key is unblocked or the broker recovers
+	writing  sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
+	changed  wake       // signaled when there are outcomes to write
+	room     wake       // signaled when outcomes were written, so fewer rows are held
+	claimNow wake       // signaled to claim early, such as when a key is unblocked or the broker recovers
 }
 
 func newSession(ctx context.Context, f *Forwarder) *session {
 	return &session{
 		f: f, ending: ctx, held: map[int64]*item{}, broker: outage.NewDetector(f.cfg.outage()), throttle: outage.NewThrottle(f.cfg.outage()),
-		changed: newWake(), room: newWake(), again: newWake(),
+		changed: newWake(), room: newWake(), claimNow: newWake(),
 	}
 }
 
@@ -82,7 +82,7 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 		s.renewed = start
 	}
 	items := make([]*item, 0, len(claimed))
-	behind := map[string]bool{} // ordering keys with an earlier row that is not among the items
+	blocked := map[string]bool{} // ordering keys with an earlier row that is not among the items
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
 		if earlier := s.held[c.Lease.Seq]; earlier != nil && !earlier.started.IsZero() {
@@ -92,46 +92,46 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 			//
 			// The delay starts short and grows with the running call's duration, because a row of
 			// an inbox queue can also be reclaimed just before its delivery returns.
-			delay := min(max(time.Since(earlier.started), gathering), s.f.cfg.Lease/4)
-			time.AfterFunc(delay+2*gathering, s.again.signal)
+			delay := min(max(time.Since(earlier.started), writeLinger), s.f.cfg.Lease/4)
+			time.AfterFunc(delay+2*writeLinger, s.claimNow.signal)
 			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: delay})
-			behind[key] = key != ""
+			blocked[key] = key != ""
 			s.changed.signal()
 			continue
 		}
-		if behind[key] || s.excludes(state.filter, c) { // a row must not overtake the earlier row of its key
+		if blocked[key] || s.excludes(state.filter, c) { // a row must not overtake the earlier row of its key
 			if len(state.names) > 0 {
 				s.out.unclaim = append(s.out.unclaim, Release{Lease: c.Lease})
 			} else {
 				s.out.release = append(s.out.release, Release{Lease: c.Lease})
 			}
-			behind[key] = key != ""
+			blocked[key] = key != ""
 			s.changed.signal()
 			continue
 		}
 		age := c.Until.Add(-s.f.cfg.Lease).Sub(c.Envelope.DueAt) // both times come from the database clock
-		it := &item{claimed: c, bytes: c.bytes(), due: start.Add(-age), until: start.Add(s.f.cfg.Lease), before: s.published}
+		it := &item{claimed: c, bytes: c.bytes(), due: start.Add(-age), until: start.Add(s.f.cfg.Lease), publishedBefore: s.published}
 		items = append(items, it)
 		s.held[c.Lease.Seq] = it
 	}
 	return items, nil
 }
 
-// one publishes lane[0] and reports whether the caller can continue with the next row. lane holds
+// publishFirst publishes lane[0] and reports whether the caller can continue with the next row. lane holds
 // rows that must be published in order, so if lane[0] fails, the rest are not published. ctx is
 // canceled only when the graceful shutdown times out.
-func (s *session) one(ctx context.Context, lane []*item) bool {
+func (s *session) publishFirst(ctx context.Context, lane []*item) bool {
 	it := lane[0]
-	it.behind = lane[1:]
+	it.followers = lane[1:]
 	if s.paused(it) {
-		s.giveBack(lane)
+		s.releaseQueued(lane)
 		return false
 	}
 	if s.deferLane(lane) {
 		return false
 	}
 	if !s.start(it) {
-		s.giveBack(lane)
+		s.releaseQueued(lane)
 		return false
 	}
 	if fault := it.claimed.Fault; fault != nil {
@@ -155,7 +155,7 @@ func (s *session) one(ctx context.Context, lane []*item) bool {
 func (s *session) start(it *item) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !it.waits() || time.Now().After(it.until) {
+	if !it.isQueued() || time.Now().After(it.until) {
 		return false
 	}
 	it.started, it.tried = time.Now(), true
@@ -183,14 +183,14 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		s.throttle.Published(row, now)
 		it.done = true
 		s.out.complete = append(s.out.complete, it.claimed.Lease)
-		s.alive()
-		s.judgeSuspects()
+		s.brokerResponded()
+		s.rejectSuspects()
 		return true
 	case errors.Is(err, ErrRejected):
-		s.alive()
+		s.brokerResponded()
 		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
 	case errors.Is(err, ErrBusy):
-		s.alive()
+		s.brokerResponded()
 		s.busy(lane, err, now)
 	case errors.Is(err, ErrUnavailable):
 		s.unavailable(lane, err, now)
@@ -237,32 +237,32 @@ func (s *session) markDead(it *item, fault error) {
 	s.out.reject = append(s.out.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
 }
 
-// giveBack releases the leases of the items that are still queued for publishing, so that they can
+// releaseQueued releases the leases of the items that are still queued for publishing, so that they can
 // be claimed again. It skips items that are being published or already have a result.
-func (s *session) giveBack(items []*item) {
+func (s *session) releaseQueued(items []*item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.releaseWaiting(items)
+	s.releaseQueuedLocked(items)
 }
 
-// giveBackAll releases the leases of all rows that are still queued for publishing. It also
+// releaseAll releases the leases of all rows that are still queued for publishing. It also
 // releases the failed rows whose error has not yet been attributed to the message or the broker.
-func (s *session) giveBackAll() {
+func (s *session) releaseAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.releaseSuspects()
 	for _, it := range s.held {
-		if it.waits() {
+		if it.isQueued() {
 			s.release([]*item{it}, 0)
 		}
 	}
 }
 
-// releaseWaiting releases the leases of the items that are still queued for publishing. The caller
+// releaseQueuedLocked releases the leases of the items that are still queued for publishing. The caller
 // must hold s.mu, as for the methods below.
-func (s *session) releaseWaiting(items []*item) {
+func (s *session) releaseQueuedLocked(items []*item) {
 	for _, it := range items {
-		if it.waits() {
+		if it.isQueued() {
 			s.release([]*item{it}, 0)
 		}
 	}
@@ -297,9 +297,9 @@ func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 	fields["rejections"] = c.Rejections + 1 // include this rejection, to match the stored count
 	if c.Rejections+1 >= policy.limit {
 		s.f.count(s.f.metrics.Dead, c)
-		s.f.logError(logRejectionsExhausted, brief(err), fields)
+		s.f.logError(logRejectionsExhausted, truncateError(err), fields)
 	} else {
-		s.f.logError(logMessageRejected, brief(err), fields)
+		s.f.logError(logMessageRejected, truncateError(err), fields)
 	}
 	lane[0].done = true
 	s.out.reject = append(s.out.reject, Rejection{

@@ -101,8 +101,8 @@ func (f *Forwarder) measure(it *item, err error) {
 	}
 }
 
-// brief truncates an external error to 512 bytes for logging.
-func brief(err error) error {
+// truncateError truncates an external error to 512 bytes for logging.
+func truncateError(err error) error {
 	const bound = 512
 	if text := err.Error(); len(text) > bound {
 		return fmt.Errorf("%s", inbox.Clean(text, bound))

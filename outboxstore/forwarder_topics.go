@@ -209,7 +209,7 @@ func (s *session) paused(it *item) bool {
 	state, usable := s.f.paused.cached()
 	if !usable {
 		s.mu.Lock()
-		waits := it.waits()
+		waits := it.isQueued()
 		s.mu.Unlock()
 		if !waits { // during a database outage, do not repeat the query for each released row
 			return true
@@ -228,7 +228,7 @@ func (s *session) paused(it *item) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if it.waits() {
+	if it.isQueued() {
 		s.unclaim(state.pauses)
 	}
 	return true
@@ -245,12 +245,12 @@ func (s *session) unclaim(match func(*item) bool) {
 		return math.MaxInt64
 	}
 	for seq, it := range s.held {
-		if key := it.claimed.Envelope.OrderingKey; key != "" && it.waits() && match(it) {
+		if key := it.claimed.Envelope.OrderingKey; key != "" && it.isQueued() && match(it) {
 			first[key] = min(from(it), seq)
 		}
 	}
 	for seq, it := range s.held {
-		if it.waits() && (match(it) || seq > from(it)) {
+		if it.isQueued() && (match(it) || seq > from(it)) {
 			it.done, it.unclaimed = true, true
 			s.out.unclaim = append(s.out.unclaim, Release{Lease: it.claimed.Lease})
 			s.changed.signal()
@@ -279,7 +279,7 @@ func (r *run) watchPauses(ctx context.Context) {
 			r.mu.Unlock()
 		}
 		if state.filter != p.claimed.Load().filter {
-			r.again.signal()
+			r.claimNow.signal()
 		}
 	}
 }

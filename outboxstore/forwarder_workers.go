@@ -25,7 +25,7 @@ func (r *run) enqueue(ctx context.Context, items []*item) {
 		select {
 		case r.queue <- rows:
 		case <-ctx.Done(): // the queue can fill with rows whose leases expired while all workers were stuck
-			r.giveBack(rows)
+			r.releaseQueued(rows)
 		}
 	}
 }
@@ -52,10 +52,10 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 		stop()
 	}()
 	for rows := range r.queue {
-		if len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.joins(rows[0]) {
-			r.group(publishing, rows)
+		if len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.canGroup(rows[0]) {
+			r.publishGroup(publishing, rows)
 		} else {
-			r.lane(publishing, rows)
+			r.publishLane(publishing, rows)
 		}
 		if !r.keepWorker() {
 			break
@@ -64,17 +64,17 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 	returned = true
 }
 
-// lane publishes rows one at a time, in order, and stops at the first failure. The rows usually
+// publishLane publishes rows one at a time, in order, and stops at the first failure. The rows usually
 // share an ordering key.
-func (r *run) lane(publishing context.Context, lane []*item) {
+func (r *run) publishLane(publishing context.Context, lane []*item) {
 	r.begin()
 	defer r.end()
 	for len(lane) > 0 {
 		if r.mustStop() {
-			r.giveBack(lane)
+			r.releaseQueued(lane)
 			return
 		}
-		if !r.one(publishing, lane) {
+		if !r.publishFirst(publishing, lane) {
 			return
 		}
 		lane = lane[1:]
@@ -96,7 +96,7 @@ func (r *run) end() {
 	if r.active--; r.active == 0 {
 		r.quiet.signal()
 		if r.queued == 0 {
-			r.conclude()
+			r.resolveSuspectsLocked()
 		}
 	}
 }
@@ -116,7 +116,7 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 		k, most := kind{ordering: it.claimed.Envelope.OrderingKey}, len(items)
 		if k.ordering == "" {
 			k.topic, most = it.claimed.Envelope.Topic, 1
-			if r.joins(it) {
+			if r.canGroup(it) {
 				most = groupSize
 			}
 		}
@@ -129,14 +129,14 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 		}
 		entries = append(entries, []*item{it})
 	}
-	return r.cutLast(entries)
+	return r.deprioritize(entries)
 }
 
-// cutLast moves rows that may be causing a broker outage to the end of the worker queue, so that
+// deprioritize moves rows that may be causing a broker outage to the end of the worker queue, so that
 // other rows are published first. It selects the entries (lists of rows) whose first row has failed
 // with [ErrUnavailable] at least twice. It merges them into one final entry, ordered from fewest to
 // most failures.
-func (r *run) cutLast(entries [][]*item) [][]*item {
+func (r *run) deprioritize(entries [][]*item) [][]*item {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	penalty := func(entry []*item) int { return r.broker.Penalty(entry[0].claimed.Lease.Seq) }
@@ -155,10 +155,10 @@ func (r *run) cutLast(entries [][]*item) [][]*item {
 	return append(entries, slices.Concat(last...))
 }
 
-// joins reports whether a row can share a PublishEach call with other rows. A row that is being
+// canGroup reports whether a row can share a PublishEach call with other rows. A row that is being
 // retried cannot, unless only [ErrBusy] delayed it. The row may have made the publisher panic, and
 // a panic in a shared call cannot be attributed to one row.
-func (r *run) joins(it *item) bool {
+func (r *run) canGroup(it *item) bool {
 	return r.f.each != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
 }
 

@@ -11,23 +11,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
-// gathering is how long the forwarder waits for more publish results, so that it can record several
+// writeLinger is how long the forwarder waits for more publish results, so that it can record several
 // in one database transaction. This saves commits, which dominate the cost of a small write.
-const gathering = 50 * time.Millisecond
+const writeLinger = 50 * time.Millisecond
 
-// write records publish results in the table until ctx is canceled. It collects results for up to
-// 50 ms ([gathering]) and writes them together. It skips that wait if no publish call is in
+// writeOutcomes records publish results in the table until ctx is canceled. It collects results for up to
+// 50 ms ([writeLinger]) and writes them together. It skips that wait if no publish call is in
 // progress, because the next row of an ordering key cannot be claimed until the previous row's
 // result is recorded.
-func (r *run) write(ctx context.Context) {
-	var trouble trouble
+func (r *run) writeOutcomes(ctx context.Context) {
+	var failures failureStreak
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.changed:
 		}
-		for end := time.Now().Add(gathering); ctx.Err() == nil && r.gathers(); {
+		for end := time.Now().Add(writeLinger); ctx.Err() == nil && r.shouldLinger(); {
 			if left := time.Until(end); left > 0 {
 				timeutil.Sleep(ctx, left, r.changed, r.quiet)
 			} else {
@@ -36,39 +36,39 @@ func (r *run) write(ctx context.Context) {
 		}
 		for r.pending() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
-				timeutil.Sleep(ctx, trouble.failed(r.f, logOutcomeWriteFailed, err))
+				timeutil.Sleep(ctx, failures.failed(r.f, logOutcomeWriteFailed, err))
 			} else {
-				trouble.over(r.f, logOutcomeWriteRecovered)
+				failures.recovered(r.f, logOutcomeWriteRecovered)
 			}
 		}
 	}
 }
 
-// gathers reports whether to wait for more publish results before writing them to the table. That
+// shouldLinger reports whether to wait for more publish results before writing them to the table. That
 // is the case while workers are publishing, few published rows are buffered (see [refill]), and the
 // forwarder is not stopping.
-func (r *run) gathers() bool {
+func (r *run) shouldLinger() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.active > 0 && len(r.out.complete) < r.f.refill.minWrite && !r.stopping
 }
 
-// keep renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
+// renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
 // it retries after Lease/8.
-func (r *run) keep(ctx context.Context) {
+func (r *run) renewLeases(ctx context.Context) {
 	cfg := r.f.cfg
 	wait := cfg.Lease / 4
-	var trouble trouble
+	var failures failureStreak
 	for {
 		if timeutil.Sleep(ctx, wait); ctx.Err() != nil {
 			return
 		}
-		r.judgeLate()
+		r.resolveOverdueSuspects()
 		if err := r.renew(ctx); err != nil {
-			trouble.failed(r.f, logLeaseRenewalFailed, err)
+			failures.failed(r.f, logLeaseRenewalFailed, err)
 			wait = cfg.Lease / 8
 		} else {
-			trouble.over(r.f, logLeaseRenewalRecovered)
+			failures.recovered(r.f, logLeaseRenewalRecovered)
 			wait = cfg.Lease / 4
 		}
 	}
@@ -155,12 +155,12 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 				unblocked = true
 			}
 			if it.unclaimed { // its topic may have been resumed before the release was written
-				s.again.signal()
+				s.claimNow.signal()
 			}
 		}
 	}
 	if unblocked {
-		s.again.signal()
+		s.claimNow.signal()
 		if s.f.filters() { // the key's next row may belong to another forwarder
 			s.wakePeers()
 		}
@@ -186,7 +186,7 @@ func (s *session) renew(ctx context.Context) error {
 	var leases []Lease
 	for _, it := range s.held {
 		if !it.started.IsZero() && start.Sub(it.started) >= s.f.cfg.PublishTimeout {
-			s.releaseWaiting(it.behind)
+			s.releaseQueuedLocked(it.followers)
 		} else {
 			leases = append(leases, it.claimed.Lease)
 		}
@@ -213,7 +213,7 @@ func (s *session) renew(ctx context.Context) error {
 		if it == nil || it.claimed.Lease != l {
 			continue
 		}
-		if it.waits() {
+		if it.isQueued() {
 			it.done = true // another forwarder has taken over the row
 			delete(s.held, l.Seq)
 		}
@@ -221,10 +221,10 @@ func (s *session) renew(ctx context.Context) error {
 	return err
 }
 
-// renewInTurn writes the buffered publish results and renews the leases, if Lease/4 has passed
-// since the last claim or renewal. RunOnce has no background goroutines, so it calls renewInTurn
+// renewIfDue writes the buffered publish results and renews the leases, if Lease/4 has passed
+// since the last claim or renewal. RunOnce has no background goroutines, so it calls renewIfDue
 // between messages.
-func (s *session) renewInTurn(ctx context.Context) error {
+func (s *session) renewIfDue(ctx context.Context) error {
 	s.mu.Lock()
 	due := time.Since(s.renewed) >= s.f.cfg.Lease/4
 	s.mu.Unlock()

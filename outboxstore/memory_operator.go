@@ -21,7 +21,7 @@ import (
 // List returns one page of the rows that match filter. It does not return payloads; use
 // [Memory.Read] for those. See [Store.List].
 func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
-	rows, err := sift(ctx, filter, m.list)
+	rows, err := listMatching(ctx, filter, m.list)
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: list: %w", err)
 	}
@@ -55,7 +55,7 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 	now := time.Now()
 	var found []*memoryRow
 	for _, row := range m.rows {
-		if row.staged == nil && row.seq > f.After && row.fits(f, now) {
+		if row.staged == nil && row.seq > f.After && row.matches(f, now) {
 			found = append(found, row)
 		}
 	}
@@ -76,7 +76,7 @@ func (r *memoryRow) row() Row {
 	}.asEdited()
 }
 
-func (r *memoryRow) fits(f Filter, now time.Time) bool {
+func (r *memoryRow) matches(f Filter, now time.Time) bool {
 	for _, pair := range [][2]string{
 		{string(f.State), string(r.state)}, {f.Topic, r.envelope.Topic}, {f.Tenant, r.envelope.Tenant}, {f.OrderingKey, r.envelope.OrderingKey},
 	} {
@@ -250,7 +250,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 			Topic: e.Topic, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, Seq: row.seq,
 			Attempts: row.rejections, LastError: row.lastError, Until: row.until, Now: time.Now(),
 		}
-		f.State, f.At = standing(row.state, row.due, row.finished)
+		f.State, f.At = findingState(row.state, row.due, row.finished)
 		found = append(found, f)
 	}
 	slices.SortFunc(found, func(a, b inbox.Finding) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Seq, b.Seq)) })
@@ -323,7 +323,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 		m.mu.Unlock()
 		return Changed{Asked: 1}, nil
 	}
-	m.keepAsWas(row, change.By)
+	m.saveOriginal(row, change.By)
 	row.envelope = row.envelope.copy()
 	if change.Payload != nil {
 		row.envelope.Message.Payload = slices.Clone(change.Payload)
@@ -335,10 +335,10 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 	return m.Requeue(ctx, seq)
 }
 
-// keepAsWas saves a copy of a dead row before it is edited. The copy's topic gets a suffix such as
+// saveOriginal saves a copy of a dead row before it is edited. The copy's topic gets a suffix such as
 // " (as it was 1)", with the first unused number, so that the copy is not a duplicate of the edited
 // row. The caller must hold m.mu.
-func (m *Memory) keepAsWas(row *memoryRow, by string) {
+func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied := *row
 	copied.envelope = row.envelope.copy()
 	copied.envelope.IdempotencyKey, copied.original = "", true
@@ -349,15 +349,15 @@ func (m *Memory) keepAsWas(row *memoryRow, by string) {
 		}
 	}
 	m.seq++
-	copied.seq, copied.state, copied.due, copied.finished = m.seq, Forwarded, time.Now(), time.Now().Add(keptAsWas)
+	copied.seq, copied.state, copied.due, copied.finished = m.seq, Forwarded, time.Now(), time.Now().Add(originalRetention)
 	copied.envelope.DueAt = copied.due
 	copied.lastError = rowformat.EditorLine(by) + row.lastError
 	m.rows[copied.seq] = &copied
 	m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] = &copied
 }
 
-// keptAsWas is the minimum retention of the original version of an edited message.
-const keptAsWas = 30 * 24 * time.Hour
+// originalRetention is the minimum retention of the original version of an edited message.
+const originalRetention = 30 * 24 * time.Hour
 
 // Erase removes the data of the selected messages. See [Store.Erase].
 func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.EraseResult, err error) {

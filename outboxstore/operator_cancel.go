@@ -90,7 +90,7 @@ func (a amendment) settled(state State, untried, canceled bool) (inbox.ChangeRes
 	if canceled { // Erase also cancels messages that may have reached the broker
 		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
 	}
-	found, _ := standing(state, time.Time{}, time.Time{})
+	found, _ := findingState(state, time.Time{}, time.Time{})
 	return inbox.ChangeResult{State: found}, state != Pending || !untried
 }
 
@@ -155,7 +155,7 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 		if result, settled := a.settled(State(state), untried, mark.canceled); settled {
 			return result, nil
 		}
-		args := []any{lockBound(s.limits.lockWait), seq}
+		args := []any{lockTimeout(s.limits.lockWait), seq}
 		if !a.cancel {
 			args = append(args, a.due.UnixMicro(), nilIfEmpty(redelayEncoded(value(metadata), a.due)))
 		}

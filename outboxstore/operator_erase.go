@@ -232,7 +232,7 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 	if tx.Has("lock") {
 		list, err := encodeList(seqsOf(candidates))
 		if err == nil {
-			_, err = tx.Exec(ctx, "lock", lockBound(x.store.limits.lockWait), list)
+			_, err = tx.Exec(ctx, "lock", lockTimeout(x.store.limits.lockWait), list)
 		}
 		if err != nil {
 			return nil, nil, err

@@ -81,7 +81,7 @@ func scanFinding(scan scanFunc) (f inbox.Finding, err error) {
 	var state string
 	var due, finished, until, now storage.Time
 	err = scan(&f.Topic, &f.MessageID, &state, &f.Seq, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError, &due, &finished, &until, &now)
-	f.State, f.At = standing(State(state), due.UTC(), finished.UTC())
+	f.State, f.At = findingState(State(state), due.UTC(), finished.UTC())
 	f.Until, f.Now = until.UTC(), now.UTC()
 	return asEdited(f, due.UTC()), err
 }
@@ -96,9 +96,9 @@ func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
 	return f
 }
 
-// standing converts a row's state to the state that Find reports. It also returns the time that
+// findingState converts a row's state to the state that Find reports. It also returns the time that
 // Find reports: the finish time for published and dead rows, and the due time otherwise.
-func standing(state State, due, finished time.Time) (inbox.State, time.Time) {
+func findingState(state State, due, finished time.Time) (inbox.State, time.Time) {
 	switch state {
 	case Pending:
 		return inbox.StateStaged, due

@@ -96,7 +96,7 @@ var ErrNoRow = errors.New("outboxstore: row not found")
 // If filter.State is [Pending], [Leased] or [Dead], the cost of List does not depend on the number
 // of published rows.
 func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
-	rows, err := sift(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return s.list(ctx, f, false) })
+	rows, err := listMatching(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return s.list(ctx, f, false) })
 	if err == nil {
 		err = s.markRows(ctx, rows)
 	}
@@ -201,14 +201,14 @@ func (f *Filter) prepare() error {
 	return errors.Join(errs...)
 }
 
-// sift returns one page of the rows that match f. The database cannot evaluate two kinds of filter
-// exactly, so sift queries a superset and filters it in Go:
+// listMatching returns one page of the rows that match f. The database cannot evaluate two kinds of filter
+// exactly, so listMatching queries a superset and filters it in Go:
 //
 //   - For Filter.Group, it queries the rows whose error contains a fixed part of the group's error
 //     pattern.
 //   - For the states [Forwarded] and [Edited], the query returns both kinds of row, because the
 //     saved original of an edited message is stored as a published row.
-func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]Row, error)) (found []Row, err error) {
+func listMatching(ctx context.Context, f Filter, list func(context.Context, Filter) ([]Row, error)) (found []Row, err error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
@@ -226,7 +226,7 @@ func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]R
 		}
 		for _, row := range rows {
 			wider.After = row.Seq
-			if !f.means(row) {
+			if !f.matches(row) {
 				continue
 			}
 			if found = append(found, row); len(found) == f.Limit {
@@ -239,8 +239,8 @@ func sift(ctx context.Context, f Filter, list func(context.Context, Filter) ([]R
 	}
 }
 
-// means reports whether row matches the parts of the filter that the database cannot evaluate.
-func (f Filter) means(row Row) bool {
+// matches reports whether row matches the parts of the filter that the database cannot evaluate.
+func (f Filter) matches(row Row) bool {
 	return (f.State == "" || f.State == row.State) &&
 		(f.State != Edited || (f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age) &&
 		(f.Group == "" || row.failed() && fingerprint.Matches(f.Group, row.LastError))

@@ -176,12 +176,12 @@ func (s *Store) settle(ctx, abort context.Context, fn func(ctx context.Context) 
 	}
 	err := s.own(ctx, fn, opts...)
 	if err != nil && abort != nil && abort.Err() != nil {
-		return errNoAnswerAtEnd // callers would mistake context.Canceled for a clean shutdown
+		return errShutdownTimeout // callers would mistake context.Canceled for a clean shutdown
 	}
 	return err
 }
 
-var errNoAnswerAtEnd = errors.New("the database did not respond before the forwarder's shutdown deadline")
+var errShutdownTimeout = errors.New("the database did not respond before the forwarder's shutdown deadline")
 
 // exec runs the named statement in the transaction of ctx and returns the number of affected rows.
 func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {

@@ -85,7 +85,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	open := b.firsts
 	for try := 0; len(open) > 0; try++ {
 		if try == appendTries {
-			return nil, s.vanishing(ctx)
+			return nil, s.explainConflicts(ctx)
 		}
 		collided, err := s.insert(ctx, b, open)
 		if err != nil {
@@ -222,7 +222,7 @@ func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []i
 	if concurrent {
 		slices.SortFunc(rows, func(x, y wireRow) int { return compare(b.identities(slots[x.N]), b.identities(slots[y.N])) })
 	}
-	chunks := cut(rows)
+	chunks := splitChunks(rows)
 	if concurrent && len(chunks) > 1 {
 		if err := s.number(ctx, rows); err != nil {
 			return nil, err
@@ -259,8 +259,8 @@ const (
 	chunkBytes = 4 << 20
 )
 
-// cut splits rows into chunks, one per statement, and sets each row's Place within its chunk.
-func cut(rows []wireRow) (chunks [][]wireRow) {
+// splitChunks splits rows into chunks, one per statement, and sets each row's Place within its chunk.
+func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 	from, size := 0, 0
 	for i := range rows {
 		bytes := len(rows[i].Payload)/2 + len(rows[i].Metadata)
@@ -298,7 +298,7 @@ func (s *Store) number(ctx context.Context, rows []wireRow) error {
 
 // insertChunk inserts rows with one statement and records the results of the new rows.
 func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error {
-	statement, args, err := s.inserting(rows)
+	statement, args, err := s.insertStatement(rows)
 	if err != nil {
 		return err
 	}
@@ -319,9 +319,9 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 	})
 }
 
-// inserting returns the name and arguments of the statement that inserts rows.
-func (s *Store) inserting(rows []wireRow) (statement string, args []any, err error) {
-	bound, r := lockBound(s.limits.lockWait), rows[0]
+// insertStatement returns the name and arguments of the statement that inserts rows.
+func (s *Store) insertStatement(rows []wireRow) (statement string, args []any, err error) {
+	bound, r := lockTimeout(s.limits.lockWait), rows[0]
 	if _, has := s.sql["append_one"]; has && len(rows) == 1 && r.Seq == nil {
 		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Payload, r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil
 	}
@@ -329,7 +329,7 @@ func (s *Store) inserting(rows []wireRow) (statement string, args []any, err err
 	return "append", s.scoped(bound, list), err
 }
 
-func lockBound(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
+func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
 // enqueued records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
 // due] arrays.
@@ -433,14 +433,14 @@ func (s *Store) explainNumber(err error) error {
 	// trigger writes to.
 	if numbered && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
 		strings.Contains(err.Error(), s.work.Dialect().Names().Rewrite(s.table()+"_pkey")) {
-		return fmt.Errorf("%w; %w", s.errBehind(), err)
+		return fmt.Errorf("%w; %w", s.errStaleSequence(), err)
 	}
 	return err
 }
 
-// vanishing returns the error for an append that repeatedly conflicted with rows that it could not
+// explainConflicts returns the error for an append that repeatedly conflicted with rows that it could not
 // find. It checks whether the cause is a sequence that issues numbers already in use.
-func (s *Store) vanishing(ctx context.Context) error {
+func (s *Store) explainConflicts(ctx context.Context) error {
 	if _, numbered := s.sql["behind"]; !numbered {
 		return errVanishing
 	}
@@ -449,7 +449,7 @@ func (s *Store) vanishing(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", errVanishing, err)
 	}
 	if behind != nil && *behind {
-		return fmt.Errorf("outboxstore: append: %w", s.errBehind())
+		return fmt.Errorf("outboxstore: append: %w", s.errStaleSequence())
 	}
 	return errVanishing
 }
@@ -461,7 +461,7 @@ func (s *Store) table() string {
 	return "outbox_messages"
 }
 
-func (s *Store) errBehind() error {
+func (s *Store) errStaleSequence() error {
 	table := s.work.Dialect().Names().Rewrite(s.table())
 	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
 }

@@ -115,7 +115,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		}
 		// The rows are leased. If the error persists, the next claim reports it.
 	}
-	inOrder(c.rows)
+	sortClaimed(c.rows)
 	s.readUnclassified(ctx, c.rows)
 	return c.rows, nil
 }
@@ -152,10 +152,10 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 	return c
 }
 
-// inOrder sorts rows by due time and then by Seq, because databases return them in no particular
+// sortClaimed sorts rows by due time and then by Seq, because databases return them in no particular
 // order. A row is treated as due no earlier than the preceding rows of its ordering key, which
 // keeps each key in Seq order.
-func inOrder(rows []Claimed) {
+func sortClaimed(rows []Claimed) {
 	slices.SortFunc(rows, func(a, b Claimed) int { return cmp.Compare(a.Lease.Seq, b.Lease.Seq) })
 	since := make(map[int64]time.Time, len(rows))
 	latest := map[string]time.Time{}

@@ -37,7 +37,7 @@ func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter st
 		}
 		c.result.Rows, c.result.Filled = cursorRows(c.claimed), request.filledBy(c.claimed)
 		if more := scan.Finish(c.pos, c.result, time.Now()); len(c.claimed) > 0 || !more {
-			inOrder(c.claimed)
+			sortClaimed(c.claimed)
 			return c.claimed, nil
 		}
 	}
