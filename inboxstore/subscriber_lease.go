@@ -76,6 +76,9 @@ func heldBy(ctx context.Context, key inbox.Key) *claim {
 
 // WasAccepted reports whether the message being delivered was stored by Accept. It returns false
 // for a message that came from a broker, including a delayed retry of such a message.
+//
+// Deprecated: WasAccepted is internal plumbing. It keeps working, but applications should not use
+// it.
 func WasAccepted(ctx context.Context, key inbox.Key) bool {
 	if d := delivery.In(ctx); d != nil && d.Stored != nil {
 		return !d.Stored.Broker

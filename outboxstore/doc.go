@@ -1,24 +1,63 @@
 // Package outboxstore implements the transactional outbox. Messages are stored in the same
 // transaction as the application's writes, and are published after that transaction commits.
 //
+//	work := uow.NewMemory()               // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
+//	outbox := outboxstore.NewMemory(work) // with a database: outboxstore.New(work)
 //	err := work.Do(ctx, func(ctx context.Context) error {
-//		// The application's database writes go here, in the same transaction.
-//		placed := message.NewMessageWithContext(ctx, watermill.NewULID(), payload)
+//		// The application's writes go here, on the transaction that uow.Tx returns.
+//		placed := message.NewMessageWithContext(ctx, "order-1", []byte(`{"cents":100}`))
 //		return outbox.Publisher().Publish("orders_placed", placed)
 //	})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
 //
-// [New] creates an outbox in a database. [NewMemory] creates an in-memory outbox for unit tests.
+//	// The router runs a forwarder automatically. Without a router, create one.
+//	forwarder, err := outboxstore.NewForwarder(outbox, brokerPublisher, outboxstore.ForwarderConfig{})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//	if _, err := forwarder.RunOnce(ctx); err != nil { // Run publishes until ctx is canceled
+//		log.Fatal(err)
+//	}
 //
-// [Store.Publisher] returns a message.Publisher that inserts each message in the unit of work (the
-// transaction) carried by the message's context. [Store.Append] also inserts messages, and reports
-// which of them were duplicates.
+// [Store] keeps the outbox in the database of the unit of work; package migrate creates its tables.
+// [Memory] keeps it in memory, for unit tests.
 //
-// A [Forwarder] publishes committed messages. It leases rows, passes them to the broker's publisher
-// outside any transaction, and records the outcomes. Messages are published at least once, and
-// messages with the same ordering key are published in order. The router runs a forwarder
-// automatically. A program without a router creates one with [NewForwarder].
+// # Adding messages
 //
-// A message that the broker rejects too often becomes dead (a dead letter). Operators manage dead
-// messages with [Store.List], [Store.Requeue], [Store.Edit] and [Store.Discard]. [Store.Find]
-// reports the state of a message, and [Store.Purge] deletes rows whose retention has expired.
+//   - Insert messages in the transaction that their context carries: [Store.Publisher].
+//   - Insert messages and learn which were duplicates: [Store.Append], [Store.AppendTx],
+//     [Store.AppendOwn].
+//   - Order, deduplicate or schedule a message: [SetOrderingKey], [SetIdempotencyKey], [SetDueAt],
+//     [Envelope].
+//   - Change a pending message: [Store.Cancel], [Store.Reschedule].
+//
+// # Publishing
+//
+// A [Forwarder] leases committed rows, passes them to the broker's publisher outside any
+// transaction, and records the outcomes. Messages are published at least once, and messages with
+// the same ordering key are published in order.
+//   - Run a forwarder without package router: [NewForwarder], [ForwarderConfig].
+//   - Publish topics to different brokers: [OnlyTopics], [ExceptTopics].
+//   - Choose how a publish error is retried: [Rejected], [Busy], [Unavailable], [Classifier].
+//
+// # Operating the outbox
+//
+// A message that the broker rejects too often becomes dead (a dead letter).
+//   - Look up a message and its errors: [Store.Find], [Store.Read], [Store.Attempts].
+//   - List messages and failures: [Store.List], [Store.FailureGroups].
+//   - Manage dead messages: [Store.Requeue], [Store.Edit], [Store.Discard].
+//   - Skip a backoff, or publish a message again: [Store.RetryNow], [Store.Republish].
+//   - Pause a topic: [Store.Pause], [Store.Resume], [Store.Pauses].
+//   - Erase the data of a message or a tenant: [Store.Erase].
+//   - Delete old rows: [Store.Purge].
+//   - Monitor the outbox: [Store.Check], [Store.Stats], [Store.Observe].
+//
+// # Custom stores and wrappers
+//
+// The forwarder and the middlewares call these methods for you.
+//   - Implement [Source]: [Store.Claim], [Store.Renew], [Store.Complete], [Store.Release],
+//     [Store.Reject], [Store.Wake].
+//   - Store a handler's output: [Store.Stage], [Store.Collect].
 package outboxstore

@@ -10,7 +10,9 @@ import (
 
 // CompleteIn deletes a leased row when the transaction of ctx commits. It returns false if the
 // caller has lost the lease. Until the transaction ends, the row is locked: claims skip it, and
-// lease operations do not change it. CompleteIn is intended only for package inboxstore.
+// lease operations do not change it.
+//
+// Deprecated: CompleteIn is internal plumbing. It keeps working, but applications should not use it.
 func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	if err := m.Validate(); err != nil {
 		return false, err
@@ -42,7 +44,9 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 }
 
 // Take removes the [Pending] and [Leased] rows for which fit returns true, and returns them in Seq
-// order. It is intended only for package inboxstore.
+// order.
+//
+// Deprecated: Take is internal plumbing. It keeps working, but applications should not use it.
 func (m *Memory) Take(fit func(Row) bool) []Row {
 	if m.Validate() != nil {
 		return nil
@@ -62,7 +66,8 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 
 // Replace replaces the envelope of a [Pending] or [Leased] row that has the same message ID as e,
 // regardless of topic. It reports whether it found such a row. A leased row keeps its lease.
-// Replace is intended only for package inboxstore.
+//
+// Deprecated: Replace is internal plumbing. It keeps working, but applications should not use it.
 func (m *Memory) Replace(e Envelope) bool {
 	if m.Validate() != nil {
 		return false
@@ -85,15 +90,19 @@ func (m *Memory) Replace(e Envelope) bool {
 	return false
 }
 
-// WakeUp wakes the forwarders, like [Store.WakeUp]. It is intended only for package inboxstore.
+// WakeUp wakes the forwarders, like [Store.WakeUp].
+//
+// Deprecated: WakeUp is internal plumbing. It keeps working, but applications should not use it.
 func (m *Memory) WakeUp() {
 	if m != nil {
 		m.wake.signal()
 	}
 }
 
-// CheckEnvelopes validates envelopes, like [Store.CheckEnvelopes]. It is intended only for package
-// inboxstore.
+// CheckEnvelopes validates envelopes, like [Store.CheckEnvelopes].
+//
+// Deprecated: CheckEnvelopes is internal plumbing. It keeps working, but applications should not use
+// it.
 func (m *Memory) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := m.Validate(); err != nil {
 		return err

@@ -14,8 +14,10 @@ import (
 // The queues use a separate table, and their messages are delivered to a handler instead of a
 // broker.
 
-// QueueConfig describes a queue in a table with the same structure as the outbox table. It is
-// intended only for package inboxstore.
+// QueueConfig describes a queue in a table with the same structure as the outbox table.
+//
+// Deprecated: QueueConfig is internal plumbing. It keeps working, but applications should not use
+// it.
 type QueueConfig struct {
 	// Package is the package name used in validation errors. Required.
 	Package string
@@ -30,24 +32,26 @@ type QueueConfig struct {
 	Scope string
 }
 
-// NewQueue returns a Store for an inbox queue. It is intended only for package inboxstore; use
-// [New] to create an outbox.
+// NewQueue returns a Store for an inbox queue. Use [New] to create an outbox.
 //
 // The store appends, claims, releases, renews and rejects rows as an outbox does. It supports
 // neither Complete nor the operator methods, such as List and Requeue. The caller must complete the
 // rows.
+//
+// Deprecated: NewQueue is internal plumbing. It keeps working, but applications should not use it.
 func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 	s := &Store{work: work, limits: defaultLimits, wake: newWake(), queue: &cfg.Scope}
 	s.limits.owner = cfg.Package
 	return s.load(opts, cfg.Statements)
 }
 
-// Scope returns a Store for the named queue in the same table. It is intended only for package
-// inboxstore. Within a queue, a message is identified by its ID, regardless of topic, and also by
-// its tenant and idempotency key.
+// Scope returns a Store for the named queue in the same table. Within a queue, a message is
+// identified by its ID, regardless of topic, and also by its tenant and idempotency key.
 //
 // s must come from [NewQueue]. If s is an outbox, the returned store reports an error from
 // [Store.Validate] and on first use.
+//
+// Deprecated: Scope is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) Scope(name string) *Store {
 	if err := s.Validate(); err != nil {
 		return &Store{work: s.UnitOfWork(), fault: err, wake: newWake(), queue: &name}
@@ -70,7 +74,9 @@ func (s *Store) scoped(args ...any) []any {
 }
 
 // WakeUp wakes this store's forwarders and makes their next claim search all due times. Call it
-// after making rows due without Append. It is intended only for package inboxstore.
+// after making rows due without Append.
+//
+// Deprecated: WakeUp is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) WakeUp() {
 	if s == nil {
 		return
@@ -79,8 +85,7 @@ func (s *Store) WakeUp() {
 	s.wake.signal()
 }
 
-// Deliver passes a row's message to a handler and waits for the result. It is intended only for
-// package inboxstore.
+// Deliver passes a row's message to a handler and waits for the result.
 //
 //   - Returning nil completes the row.
 //   - An error wrapped with [Rejected] counts as a rejection, and the row is retried after a delay.
@@ -88,11 +93,16 @@ func (s *Store) WakeUp() {
 //
 // ctx is also the message's context. It is canceled when the call exceeds PublishTimeout, or
 // DrainTimeout during shutdown.
+//
+// Deprecated: Deliver is internal plumbing. It keeps working, but applications should not use it.
 type Deliver func(ctx context.Context, msg *message.Message, row Claimed) error
 
-// NewConsumer returns a forwarder that delivers the rows of a queue to the named consumer. It is
-// intended only for package inboxstore. The forwarder behaves like one from [NewForwarder], but
-// uses the inbox's names for its log lines, metrics and spans.
+// NewConsumer returns a forwarder that delivers the rows of a queue to the named consumer. The
+// forwarder behaves like one from [NewForwarder], but uses the inbox's names for its log lines,
+// metrics and spans.
+//
+// Deprecated: NewConsumer is internal plumbing. It keeps working, but applications should not use
+// it.
 func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderConfig) (*Forwarder, error) {
 	cfg.setDefaults()
 	err := cfg.validate()
@@ -106,7 +116,10 @@ func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderC
 }
 
 // CheckEnvelopes validates envelopes as Append does, without writing them, and returns the errors
-// joined. It is intended only for package inboxstore.
+// joined.
+//
+// Deprecated: CheckEnvelopes is internal plumbing. It keeps working, but applications should not use
+// it.
 func (s *Store) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := s.Validate(); err != nil {
 		return err

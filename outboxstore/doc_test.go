@@ -1,0 +1,36 @@
+package outboxstore_test
+
+import (
+	"context"
+	"log"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func Example() {
+	ctx, brokerPublisher := context.Background(), printer{}
+
+	work := uow.NewMemory()               // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
+	outbox := outboxstore.NewMemory(work) // with a database: outboxstore.New(work)
+	err := work.Do(ctx, func(ctx context.Context) error {
+		// The application's writes go here, on the transaction that uow.Tx returns.
+		placed := message.NewMessageWithContext(ctx, "order-1", []byte(`{"cents":100}`))
+		return outbox.Publisher().Publish("orders_placed", placed)
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	// The router runs a forwarder automatically. Without a router, create one.
+	forwarder, err := outboxstore.NewForwarder(outbox, brokerPublisher, outboxstore.ForwarderConfig{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if _, err := forwarder.RunOnce(ctx); err != nil { // Run publishes until ctx is canceled
+		log.Fatal(err)
+	}
+	// Output: published on orders_placed: order-1
+}
