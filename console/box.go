@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -53,7 +54,7 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 		if err != nil {
 			return err
 		}
-		return scanAll(rows, each)
+		return sqlrows.Each(rows, each)
 	}
 	if b.planner.Sharing(ctx) {
 		return inTransaction(ctx)
@@ -62,7 +63,7 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 	if !b.planner.HasSettings() {
 		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return b.work.Look(ctx, query, args...) })
 		if err == nil {
-			return scanAll(rows, each)
+			return sqlrows.Each(rows, each)
 		}
 		// Fall back to a transaction if Look is unsupported or the error is retryable, as after a
 		// migration.
@@ -92,16 +93,6 @@ func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) er
 		}
 		return err
 	})
-}
-
-func scanAll(rows uow.Rows, each func(scan func(...any) error) error) (err error) {
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := each(rows.Scan); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
 }
 
 // last returns the highest message number in the table.

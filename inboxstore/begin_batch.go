@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 )
 
 // MaxBatch is the maximum number of keys that [Store.TryBeginBatch] accepts.
@@ -216,18 +217,12 @@ func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 }
 
 // each runs a statement and calls fn for every row.
-func (s *Store) each(ctx context.Context, name string, args []any, fn func(scan func(...any) error) error) (err error) {
+func (s *Store) each(ctx context.Context, name string, args []any, fn func(sqlrows.Scan) error) error {
 	rows, err := s.query(ctx, name, args)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := fn(rows.Scan); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+	return sqlrows.Each(rows, fn)
 }
 
 // TryBeginBatch is like [Store.TryBeginBatch], but does not wait for other deliveries. A message

@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -73,7 +74,7 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 	var one int
 	rows, err := s.work.Look(ctx, s.sql["find_former"], formerArgs(key, former)...)
 	if err == nil {
-		seen, err = first(rows, &one)
+		seen, err = sqlrows.First(rows, &one)
 	}
 	if errors.Is(err, errors.ErrUnsupported) || s.work.Class(err) == dialect.Retryable || seen && key.Claim != nil {
 		err = s.read(ctx, func(ctx context.Context) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 )
 
 // Seen reports whether the consumer has already processed or accepted a message. It is a fast path
@@ -46,7 +47,7 @@ func (s *Store) look(ctx context.Context, key inbox.Key) (state, id string, err 
 	}
 	rows, err := s.work.Look(ctx, s.sql[statement], lookup(key)...)
 	if err == nil {
-		_, err = first(rows, dest...)
+		_, err = sqlrows.First(rows, dest...)
 	}
 	return state, id, err
 }

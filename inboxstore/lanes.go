@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -75,7 +76,7 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 // fails without one, which some drivers do not support.
 func (s *Store) peekRow(ctx context.Context, name string, args []any, dest ...any) error {
 	if rows, err := s.work.Look(ctx, s.sql[name], args...); err == nil {
-		if _, err := first(rows, dest...); err == nil {
+		if _, err := sqlrows.First(rows, dest...); err == nil {
 			return nil
 		}
 	}

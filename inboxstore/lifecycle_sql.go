@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -110,7 +111,7 @@ func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 func (s *Store) peekHead(ctx context.Context, p inbox.Postponed) (id string, known bool) {
 	rows, err := s.work.Look(ctx, s.sql["postponed"], rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey)
 	if err == nil {
-		_, err = first(rows, &id)
+		_, err = sqlrows.First(rows, &id)
 	}
 	return id, err == nil
 }

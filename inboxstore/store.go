@@ -40,6 +40,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -196,22 +197,7 @@ func (s *Store) row(ctx context.Context, name string, args []any, dest ...any) (
 	if err != nil {
 		return false, err
 	}
-	return first(rows, dest...)
-}
-
-// first scans the first row, if there is one, and closes the rows.
-func first(rows uow.Rows, dest ...any) (found bool, err error) {
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	if found = rows.Next(); found {
-		if err := rows.Scan(dest...); err != nil {
-			return false, err
-		}
-		// Reading to the end lets the statement finish before the next one starts.
-		for rows.Next() {
-			continue
-		}
-	}
-	return found, rows.Err()
+	return sqlrows.First(rows, dest...)
 }
 
 // exec runs a statement that returns no rows.

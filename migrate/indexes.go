@@ -15,6 +15,7 @@ import (
 	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 )
 
 // indexFiles are the migrations that only add indexes, by version. Services work without these
@@ -259,13 +260,7 @@ func rows(ctx context.Context, db session, d dialect.Dialect, statement string, 
 	if err != nil {
 		return err
 	}
-	defer func() { _ = found.Close() }()
-	for found.Next() {
-		if err := each(found.Scan); err != nil {
-			return err
-		}
-	}
-	return found.Err()
+	return sqlrows.Each(found, each)
 }
 
 // replaced reports whether the database has a migration that this release does not know. A newer

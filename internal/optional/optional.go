@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -108,7 +109,7 @@ func query[T any](ctx context.Context, f *Feature, look bool, name string, args 
 	if look && !InTransaction(ctx, f.work) && !f.unavailable.Load() {
 		rows, err := f.work.Look(ctx, queries[name], args...)
 		if err == nil {
-			err = each(rows, collect)
+			err = sqlrows.Each(rows, func(sqlrows.Scan) error { return collect(rows) })
 		}
 		if !errors.Is(err, errors.ErrUnsupported) && f.work.Class(err) != dialect.Retryable {
 			return all, f.classify(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -41,7 +42,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 		} {
 			rows, err := conn.Query(ctx, work.Dialect().Rewrite("EXPLAIN "+fmt.Sprintf(statement, t.Name, t.column)))
 			if err == nil {
-				err = each(rows, func(uow.Rows) error { return nil })
+				err = sqlrows.Each(rows, func(sqlrows.Scan) error { return nil })
 			}
 			if err != nil {
 				return err

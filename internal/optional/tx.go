@@ -2,10 +2,10 @@ package optional
 
 import (
 	"context"
-	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -43,7 +43,7 @@ func (t Tx) Each(ctx context.Context, name string, args []any, fn func(uow.Rows)
 	if err != nil {
 		return err
 	}
-	return each(rows, fn)
+	return sqlrows.Each(rows, func(sqlrows.Scan) error { return fn(rows) })
 }
 
 // Row runs a statement that returns at most one row, and scans that row into dest.
@@ -53,14 +53,4 @@ func (t Tx) Row(ctx context.Context, name string, args []any, dest ...any) (foun
 		return rows.Scan(dest...)
 	})
 	return found, err
-}
-
-func each(rows uow.Rows, fn func(uow.Rows) error) (err error) {
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := fn(rows); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
 }

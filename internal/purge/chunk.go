@@ -7,12 +7,12 @@ package purge
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -36,7 +36,7 @@ func (s *SQL) Has(name string) bool {
 }
 
 // Each runs a statement and calls fn for each row. fn must not run other statements.
-func (s *SQL) Each(ctx context.Context, name string, args []any, fn func(scan func(...any) error) error) (err error) {
+func (s *SQL) Each(ctx context.Context, name string, args []any, fn func(sqlrows.Scan) error) error {
 	queries, err := s.load()
 	if err != nil {
 		return err
@@ -49,13 +49,7 @@ func (s *SQL) Each(ctx context.Context, name string, args []any, fn func(scan fu
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := fn(rows.Scan); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
+	return sqlrows.Each(rows, fn)
 }
 
 // Row runs a statement that returns at most one row, and scans that row into dest.

@@ -16,11 +16,17 @@ type Scan = func(dest ...any) error
 
 // Each calls fn for every row and closes rows. After fn returns an error, Each discards the
 // remaining rows, so that the statement finishes before the next one starts.
-func Each(rows Rows, fn func(Scan) error) (err error) {
+func Each(rows Rows, fn func(Scan) error) error {
+	scan := rows.Scan
+	return each(rows, func() error { return fn(scan) })
+}
+
+// each takes no Scan, because that would cost First an allocation for every delivery.
+func each(rows Rows, fn func() error) (err error) {
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	for rows.Next() {
 		if err == nil {
-			err = fn(rows.Scan)
+			err = fn()
 		}
 	}
 	// pgx reports a failed Scan again in Err.
@@ -32,11 +38,11 @@ func Each(rows Rows, fn func(Scan) error) (err error) {
 
 // First scans the first row, if there is one, discards the others and closes rows.
 func First(rows Rows, dest ...any) (found bool, err error) {
-	err = Each(rows, func(scan Scan) error {
+	err = each(rows, func() error {
 		if found {
 			return nil
 		}
-		err := scan(dest...)
+		err := rows.Scan(dest...)
 		found = err == nil
 		return err
 	})

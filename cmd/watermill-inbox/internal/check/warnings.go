@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -46,17 +47,17 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	if err != nil {
 		return []Finding{fail("access", fmt.Sprintf("cannot read the grants (%v)", err), "check the database log")}
 	}
-	defer func() { _ = rows.Close() }()
-	for rows.Next() {
+	err = sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 		var check, cause, remedy string
-		if err := rows.Scan(&check, &cause, &remedy); err != nil {
-			return append(found, fail("access", err.Error(), "check the database log"))
+		if err := scan(&check, &cause, &remedy); err != nil {
+			return err
 		}
 		if check != "search path" || db.Dialect.Names().Schema == "" {
 			found = append(found, warn(check, cause, remedy))
 		}
-	}
-	if err := rows.Err(); err != nil {
+		return nil
+	})
+	if err != nil {
 		found = append(found, fail("access", err.Error(), "check the database log"))
 	}
 	return found

@@ -2,7 +2,6 @@ package messages
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -233,13 +233,10 @@ func readStoredRow(ctx context.Context, db *database.DB, seq int64) (row storedR
 		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, rows.Close()) }()
-		if !rows.Next() {
-			return rows.Err()
-		}
 		skip := new(any)
-		return rows.Scan(skip, &row.queue, skip, &row.messageID, &row.state, &row.attempts, &row.lastError, &row.due,
+		_, err = sqlrows.First(rows, skip, &row.queue, skip, &row.messageID, &row.state, &row.attempts, &row.lastError, &row.due,
 			skip, skip, skip, skip, skip, skip, skip, skip, skip, skip, skip, skip)
+		return err
 	}, uow.ReadOnly())
 	return row, err
 }
