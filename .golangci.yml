@@ -124,6 +124,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/queryplan
             - github.com/watermill-inbox/watermill-inbox/internal/pauses
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
+            - github.com/watermill-inbox/watermill-inbox/internal/sqlrows
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
@@ -261,6 +262,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
             - github.com/watermill-inbox/watermill-inbox/internal/jsonedit
             - github.com/watermill-inbox/watermill-inbox/internal/summary
+            - github.com/watermill-inbox/watermill-inbox/internal/sqlrows
             - github.com/watermill-inbox/watermill-inbox/internal/storage
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/outboxstore

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // States of an inbox row, as stored in inbox_messages.
@@ -42,13 +43,14 @@ func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, err
 		outcomes, err := s.fence(ctx, []inbox.Key{key})
 		return outcomes[0], err
 	}
-	outcome, _, err := s.stage(ctx, key)
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	outcome, _, err := s.stage(ctx, key, opts)
 	return outcome, err
 }
 
 // stage inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has
 // leased the message, it also returns the time left on that lease.
-func (s *Store) stage(ctx context.Context, key inbox.Key) (outcome inbox.Outcome, left time.Duration, err error) {
+func (s *Store) stage(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
 		state, first, err := s.begin(ctx, key)
 		freed, stale := true, false
@@ -56,7 +58,7 @@ func (s *Store) stage(ctx context.Context, key inbox.Key) (outcome inbox.Outcome
 			freed, left, err = s.expire(ctx, key)
 		}
 		if err == nil && state == stateFresh {
-			stale, err = s.unstageStale(ctx, key)
+			stale, err = s.unstageStale(ctx, key, opts)
 		}
 		switch {
 		case s.work.Class(err) == dialect.LockTimeout:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 )
 
@@ -33,18 +34,19 @@ func (s *Store) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Ou
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return apart(ctx, s, keys, s.fence, s.beginWithin(s.lockWait))
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	return apart(ctx, s, keys, s.fence, s.beginWithin(s.lockWait, opts))
 }
 
 // beginWithin returns a function that inserts the inbox rows for a batch of keys, with wait as the
 // lock timeout.
-func (s *Store) beginWithin(wait time.Duration) beginFunc {
+func (s *Store) beginWithin(wait time.Duration, opts delivery.BeginOptions) beginFunc {
 	return func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
-		return s.beginBatch(ctx, keys, wait)
+		return s.beginBatch(ctx, keys, wait, opts)
 	}
 }
 
-func (s *Store) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Duration) ([]inbox.Outcome, error) {
+func (s *Store) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Duration, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
 	b, err := newKeyBatch(keys)
 	if err != nil || len(keys) == 0 {
 		return nil, err
@@ -59,7 +61,7 @@ func (s *Store) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Dura
 		if b.results[i] != inbox.Fresh {
 			continue
 		}
-		if stale, err := s.unstageStale(ctx, key); err != nil {
+		if stale, err := s.unstageStale(ctx, key, opts); err != nil {
 			return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 		} else if stale {
 			b.results[i] = inbox.InFlight
@@ -231,10 +233,13 @@ func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.O
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
-	return apart(ctx, m, keys, m.fenceBatch, m.beginBatch)
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	return apart(ctx, m, keys, m.fenceBatch, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+		return m.beginBatch(ctx, keys, opts)
+	})
 }
 
-func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
 	b, err := newKeyBatch(keys)
 	if err != nil {
 		return nil, err
@@ -248,7 +253,7 @@ func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outc
 		if err != nil {
 			return nil, err
 		}
-		if outcome == inbox.Fresh && m.unstageStale(ctx, there) {
+		if outcome == inbox.Fresh && m.unstageStale(ctx, there, opts) {
 			outcome = inbox.InFlight
 		}
 		if b.results[row.slot] = outcome; outcome == inbox.Duplicate {

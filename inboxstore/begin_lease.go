@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // TakeLease is like [Store.TryBegin] for a message that will be handled outside a transaction. If
@@ -22,7 +23,7 @@ func (s *Store) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (
 	if err := errors.Join(validateLease(key, d), s.Validate()); err != nil {
 		return inbox.InFlight, inbox.Lease{}, err
 	}
-	outcome, left, err := s.stage(ctx, key)
+	outcome, left, err := s.stage(ctx, key, delivery.BeginOptions{})
 	if err != nil || outcome != inbox.Fresh {
 		return outcome, inbox.Lease{Left: left}, err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
 // sharedWait is the lock timeout for inserting the inbox rows of a transaction that several
@@ -31,7 +32,8 @@ func (s *Store) TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes 
 	if !s.has("guard") || !s.has("unguard") { // guard without unguard would fail every commit
 		return nil, nil, errors.ErrUnsupported
 	}
-	if outcomes, err = apart(ctx, s, keys, s.fence, s.beginWithin(min(s.lockWait, sharedWait))); err == nil {
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	if outcomes, err = apart(ctx, s, keys, s.fence, s.beginWithin(min(s.lockWait, sharedWait), opts)); err == nil {
 		_, err = s.exec(ctx, "guard")
 	}
 	return outcomes, func(ctx context.Context) error {

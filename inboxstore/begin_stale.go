@@ -15,9 +15,9 @@ import (
 
 // retryClaim returns the subscriber's lease on the message if store is delivering it from the retry
 // queue, and nil otherwise.
-func retryClaim(ctx context.Context, store acceptor, key inbox.Key) *claim {
+func retryClaim(ctx context.Context, store acceptor, key inbox.Key, opts delivery.BeginOptions) *claim {
 	if key.Claim == nil {
-		key.Claim = delivery.BatchClaim(ctx, key.MessageID)
+		key.Claim = opts.Claims[key.MessageID]
 	}
 	held := heldBy(ctx, key)
 	if held == nil || !held.retry || !sameRows(held.store, store) {
@@ -42,8 +42,8 @@ func (c *claim) isAcked() bool {
 // queue during the delivery. Such a message may already be processed, so unstageStale also deletes
 // the inbox row that the caller has just inserted. Call it after that insert: an earlier check
 // could miss a Purge that runs just before the insert.
-func (s *Store) unstageStale(ctx context.Context, key inbox.Key) (stale bool, err error) {
-	held := retryClaim(ctx, s, key)
+func (s *Store) unstageStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
+	held := retryClaim(ctx, s, key, opts)
 	if held == nil || !s.has("retry_exists") {
 		return false, nil
 	}
@@ -59,8 +59,8 @@ func (s *Store) unstageStale(ctx context.Context, key inbox.Key) (stale bool, er
 	return true, err
 }
 
-func (m *Memory) unstageStale(ctx context.Context, row *memoryRow) (stale bool) {
-	held, id := retryClaim(ctx, m, row.key), row.ids[0]
+func (m *Memory) unstageStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
+	held, id := retryClaim(ctx, m, row.key, opts), row.ids[0]
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if held == nil || m.retries[id] != nil || m.dead[id] != nil || held.isAcked() {

@@ -20,6 +20,7 @@ import (
 // a consumer, by an inbox row in the same transaction; see [rowformat.DeadHookConsumer].
 type deadHook struct {
 	fn        delivery.DeadHook // nil if there is no hook
+	limit     func(context.Context) context.Context
 	dead      inbox.Dead
 	key       inbox.Key // the hook's inbox row
 	formerIDs []string  // the hook may have committed under these IDs
@@ -28,13 +29,12 @@ type deadHook struct {
 	handling *delivery.Handling // the context of that call
 }
 
-func newDeadHook(ctx context.Context, d inbox.Dead, failed *record) *deadHook {
+func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
 	key := failed.confirmedKey() // an estimated key could suppress the hook of another message
-	details, _ := delivery.DetailsIn(ctx)
-	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(details.MessageID, key.MessageID)
-	h := &deadHook{fn: delivery.DeadHookIn(ctx), dead: d, key: key}
-	if details.FormerID != "" {
-		h.formerIDs = []string{details.FormerID}
+	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(opts.MessageID, key.MessageID)
+	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key}
+	if opts.FormerID != "" {
+		h.formerIDs = []string{opts.FormerID}
 	}
 	return h
 }
@@ -76,6 +76,14 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	return ctx.Err()
 }
 
+// limited returns the context with which to begin Bury's transaction; see [delivery.Details.LimitHook].
+func (h *deadHook) limited(ctx context.Context) context.Context {
+	if h.fn == nil || h.limit == nil {
+		return ctx
+	}
+	return h.limit(ctx)
+}
+
 // options returns the options of Bury's transaction. A hook runs at its handler's isolation level.
 func (h *deadHook) options(ctx context.Context) []uow.Option {
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok && h.fn != nil && handler.Isolation() != sql.LevelDefault {
@@ -104,7 +112,7 @@ func (s *Store) beginDeadHook(consumer string) func(context.Context, inbox.Key) 
 				return inbox.Duplicate, err
 			}
 		}
-		outcome, _, err := s.stage(ctx, key)
+		outcome, _, err := s.stage(ctx, key, delivery.BeginOptions{})
 		return outcome, err
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
@@ -107,8 +106,8 @@ func (s *Store) insertEmpty(ctx context.Context, c *copies, tenant string) (seq 
 // requireUnerased returns [inbox.ErrInFlight] if a failed message was erased while its handler ran.
 // That rolls back the error text, which may contain the erased data, and ends the delivery's
 // retries. Call it after writing the failure count, which waits for a concurrent erasure.
-func (s *Store) requireUnerased(ctx context.Context, consumer, id string) error {
-	if !mayBeErased(ctx, consumer, id) {
+func (s *Store) requireUnerased(ctx context.Context, consumer, id string, opts callOptions) error {
+	if !mayBeErased(ctx, consumer, id, opts) {
 		return nil
 	}
 	if state, err := s.inboxState(ctx, consumer, id); err != nil || state != stateProcessed {
@@ -123,11 +122,10 @@ func (s *Store) requireUnerased(ctx context.Context, consumer, id string) error 
 	}))
 }
 
-// mayBeErased reports whether an erasure of the given ID applies to the failure that ctx describes.
+// mayBeErased reports whether an erasure of the given ID applies to the failure that opts describes.
 // A provisional count has no error text to reject. An ID that a middleware changes can be shared
 // by other messages, whose failures must still be counted.
-func mayBeErased(ctx context.Context, consumer, id string) bool {
-	d, _ := delivery.DetailsIn(ctx)
-	shared := d.Broker && !d.KeyConfirmed && !d.GeneratedID && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
-	return !d.Provisional && !shared
+func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) bool {
+	shared := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
+	return !opts.Provisional && !shared
 }

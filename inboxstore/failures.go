@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -25,11 +24,12 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 	if err := (inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}).Validate(); err != nil {
 		return 0, err
 	}
+	opts := optionsOf(ctx)
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-		if attempts, err = s.fail(ctx, f, text); err != nil {
+		if attempts, err = s.fail(ctx, f, opts, text); err != nil {
 			return err
 		}
-		return s.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, text)
+		return s.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, opts, text)
 	}, s.failOptions()...)
 	if err != nil {
 		return 0, fmt.Errorf("inboxstore: count failure: %w", err)
@@ -38,10 +38,10 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 }
 
 // fail implements Fail in the transaction of ctx.
-func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) string) (attempts int, err error) {
+func (s *Store) fail(ctx context.Context, f inbox.Failure, opts callOptions, text func(string) string) (attempts int, err error) {
 	defer func() {
 		if err == nil {
-			err = s.requireUnerased(ctx, f.Consumer, f.MessageID)
+			err = s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
 		}
 	}()
 	record := func(increment int) (attempts int, err error) {
@@ -50,7 +50,7 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) str
 		}, &attempts)
 		return attempts, err
 	}
-	excused, err := s.isExcused(ctx, f, record)
+	excused, err := s.isExcused(ctx, f, opts, record)
 	if excused && f.Counted {
 		_, err = s.exec(ctx, "uncount", f.Consumer, f.MessageID)
 	}
@@ -61,31 +61,30 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, text func(string) str
 	if f.Counted || excused {
 		increment = 0
 	}
-	if attempts, err = record(increment); err == nil && mayLeaveBacklog(ctx, f) {
+	if attempts, err = record(increment); err == nil && mayLeaveBacklog(ctx, f, opts) {
 		err = s.leaveBacklog(ctx, f.Consumer, f.MessageID)
 	}
 	return attempts, err
 }
 
 // isExcused reports whether the current failure came too soon after the message's first failure to
-// count as an attempt. The fields Grace and Earliest of the [delivery.Details] in ctx define how
-// soon that is. isExcused calls record(0), which returns the attempt count without incrementing it.
-func (s *Store) isExcused(ctx context.Context, f inbox.Failure, record func(increment int) (int, error)) (bool, error) {
-	details, _ := delivery.DetailsIn(ctx)
-	if details.Grace <= 0 && details.Earliest == nil || !s.hasLifecycle() {
+// count as an attempt. opts.Grace and opts.Earliest define how soon that is. isExcused calls
+// record(0), which returns the attempt count without incrementing it.
+func (s *Store) isExcused(ctx context.Context, f inbox.Failure, opts callOptions, record func(increment int) (int, error)) (bool, error) {
+	if opts.Grace <= 0 && opts.Earliest == nil || !s.hasLifecycle() {
 		return false, nil
 	}
 	var age int64
 	if found, err := s.row(ctx, "failing_for", []any{f.Consumer, f.MessageID}, &age); err != nil || !found {
 		return false, err
 	}
-	period := details.Grace
-	if details.Earliest != nil {
+	period := opts.Grace
+	if opts.Earliest != nil {
 		attempts, err := record(0)
 		if err != nil {
 			return false, err
 		}
-		period = max(period, details.Earliest(attempts))
+		period = max(period, opts.Earliest(attempts))
 	}
 	return microseconds(age) < period, nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// findFailureCount implements Find for middleware.Attempt; see delivery.WithFailureCountOnly.
+// findFailureCount implements Find for middleware.Attempt; see [delivery.FindOptions].
 func findFailureCount(ctx context.Context, store acceptor, l Lookup) ([]inbox.Finding, error) {
 	key := inbox.Key{Consumer: l.Consumer, MessageID: l.MessageID}
 	n, err := store.lifecycle().failureCount(ctx, key)

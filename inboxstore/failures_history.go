@@ -33,12 +33,11 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 // recordAttempt adds a counted failure to the message's history, in the transaction that counted
 // it. It skips a delivery that has lost its lease or whose message is processed, so that the error
 // of an erased message cannot come back.
-func (s *Store) recordAttempt(ctx context.Context, key inbox.Key, cause string, number int, text textFunc) error {
-	details, _ := delivery.DetailsIn(ctx)
-	if details.Provisional {
+func (s *Store) recordAttempt(ctx context.Context, key inbox.Key, cause string, number int, opts callOptions, text textFunc) error {
+	if opts.Provisional {
 		return nil
 	}
-	key.Tenant = cmp.Or(key.Tenant, details.Tenant)
+	key.Tenant = cmp.Or(key.Tenant, opts.Tenant)
 	return s.addAttempt(ctx, key, text(inbox.Clean(cause, MaxErrorLength)), number, func(ctx context.Context, tx optional.Tx) (bool, error) {
 		if held := heldBy(ctx, key); held != nil && sameRows(held.store, s) {
 			return tx.Row(ctx, "lock_leased", []any{held.lease.Seq, held.lease.Receipt}, new(int64))

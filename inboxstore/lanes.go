@@ -118,10 +118,9 @@ func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) {
 }
 
 // mayLeaveBacklog reports whether f is the failure of a message that may be part of a paused backlog.
-func mayLeaveBacklog(ctx context.Context, f inbox.Failure) bool {
-	details, _ := delivery.DetailsIn(ctx)
+func mayLeaveBacklog(ctx context.Context, f inbox.Failure, opts callOptions) bool {
 	held := heldBy(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
-	return held != nil && held.retry && held.ordered && !details.Provisional
+	return held != nil && held.retry && held.ordered && !opts.Provisional
 }
 
 // leaveBacklog lets the rest of a paused backlog overtake a message, if the message is part of one.

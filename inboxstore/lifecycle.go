@@ -63,9 +63,10 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 	if held != nil && !sameRows(held.store, s) {
 		return held.store.lifecycle().Postpone(ctx, p, pause)
 	}
-	r := newRecord(ctx, p)
+	opts := optionsOf(ctx)
+	r := newRecord(p, opts)
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-		if attempts, err = s.countPostponed(ctx, p, text); err != nil {
+		if attempts, err = s.countPostponed(ctx, p, opts, text); err != nil {
 			return err
 		}
 		r.fail(p.Error, attempts)
@@ -76,7 +77,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 					return cmp.Or(err, taken)
 				}
 			}
-			return s.recordAttempt(ctx, p.Key, p.Error, attempts, text)
+			return s.recordAttempt(ctx, p.Key, p.Error, attempts, opts, text)
 		}
 		if held != nil {
 			err = s.reschedule(ctx, held, r, wait, text)
@@ -86,7 +87,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 			}
 			err = s.insert(ctx, r, wait, text)
 		}
-		if err != nil || isUncounted(ctx) {
+		if err != nil || opts.Uncounted {
 			return err
 		}
 		return s.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)
@@ -189,7 +190,8 @@ func (s *Store) reschedule(ctx context.Context, held *claim, failed *record, wai
 // only with the context of its delivery by a [Subscriber]; with any other context, Bury also
 // returns ErrInFlight.
 func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
-	failed := newDeadRecord(ctx, d)
+	opts := optionsOf(ctx)
+	failed := newDeadRecord(d, opts)
 	if err := errors.Join(failed.key.Validate(), s.Validate()); err != nil {
 		return err
 	}
@@ -197,14 +199,14 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	if held != nil && !sameRows(held.store, s) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), s.Forget(ctx, d.Consumer, d.MessageID))
 	}
-	hook := newDeadHook(ctx, d, failed)
+	hook := newDeadHook(delivery.DeadHookIn(ctx), d, failed, opts)
 	var hookErr error
-	err := s.writeShared(delivery.LimitDeadHook(ctx), func(ctx context.Context, text textFunc, restore func() error) error {
+	err := s.writeShared(hook.limited(ctx), func(ctx context.Context, text textFunc, restore func() error) error {
 		hook.ran = false
 		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err
 		}
-		if err := s.deleteMoved(ctx, d.Consumer); err != nil {
+		if err := s.deleteMoved(ctx, d.Consumer, failed.movedFrom); err != nil {
 			return err
 		}
 		if err := s.bury(ctx, held, failed, text); err != nil {

@@ -24,25 +24,25 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	if heldBy(ctx, p.Key) != nil || !s.has("postponed") {
 		return false, false, s.Validate()
 	}
-	details, _ := delivery.DetailsIn(ctx)
-	how := details.Queueing
+	opts := optionsOf(ctx)
+	how := opts.Queueing
 	if how.Blocked != nil {
 		*how.Blocked = func(ctx context.Context) bool {
 			head, _ := s.peekHead(ctx, p)
 			return head != ""
 		}
 	}
-	head, err := s.findLane(ctx, &p, details)
+	head, err := s.findLane(ctx, &p, opts.Details)
 	if err != nil {
 		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
 	}
 	if head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
 		return false, false, nil // the usual case takes one round trip
 	}
-	if how.Check && head != "" && head != p.Key.MessageID && details.IDs != delivery.IDsChanged { // saves a transaction
+	if how.Check && head != "" && head != p.Key.MessageID && opts.IDs != delivery.IDsChanged { // saves a transaction
 		return false, false, delivery.ErrBlocked
 	}
-	r := newRecord(ctx, p)
+	r := newRecord(p, opts)
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
 		kept, waits, err = s.block(ctx, r, how, text)
 		return err

@@ -97,11 +97,11 @@ func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err 
 type copyMover = ident.CopyMover
 
 func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Details) error {
-	ctx = delivery.WithDetails(ctx, details)
-	failed := newDeadRecord(ctx, d)
-	hook := newDeadHook(ctx, d, failed)
+	opts := callOptions{Details: details}
+	failed := newDeadRecord(d, opts)
+	hook := newDeadHook(nil, d, failed, opts) // only its key is needed
 	move := func(ctx context.Context, text textFunc) error {
-		if err := s.deleteMoved(ctx, failed.key.Consumer); err != nil {
+		if err := s.deleteMoved(ctx, failed.key.Consumer, failed.movedFrom); err != nil {
 			return err
 		}
 		if err := s.bury(ctx, nil, failed, text); err != nil {
@@ -110,7 +110,7 @@ func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Det
 		if err := s.recordDeath(ctx, failed, text); err != nil {
 			return err
 		}
-		if state, err := s.inboxState(ctx, hook.key.Consumer, details.MovedFrom); err != nil || state == "" {
+		if state, err := s.inboxState(ctx, hook.key.Consumer, failed.movedFrom); err != nil || state == "" {
 			return err
 		}
 		_, err := s.beginDeadHook(d.Consumer)(ctx, hook.key) // a failed replay must not repeat the hook
@@ -131,12 +131,11 @@ func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Det
 }
 
 // deleteMoved implements [delivery.Details.MovedFrom].
-func (s *Store) deleteMoved(ctx context.Context, consumer string) error {
-	details, _ := delivery.DetailsIn(ctx)
-	if details.MovedFrom == "" {
+func (s *Store) deleteMoved(ctx context.Context, consumer, id string) error {
+	if id == "" {
 		return nil
 	}
-	r := &record{queue: rowformat.RetryQueue(consumer), key: inbox.Key{Consumer: consumer, MessageID: details.MovedFrom}}
+	r := &record{queue: rowformat.RetryQueue(consumer), key: inbox.Key{Consumer: consumer, MessageID: id}}
 	seq, dead, err := s.findRetryingOrDead(ctx, r)
 	if err != nil || seq == 0 {
 		return cmp.Or(err, inbox.ErrInFlight)
@@ -144,7 +143,7 @@ func (s *Store) deleteMoved(ctx context.Context, consumer string) error {
 	if dead {
 		r.queue = consumer
 	}
-	if n, err := s.exec(ctx, "unpostpone", r.queue, details.MovedFrom); err != nil || n == 0 {
+	if n, err := s.exec(ctx, "unpostpone", r.queue, id); err != nil || n == 0 {
 		return cmp.Or(err, inbox.ErrInFlight)
 	}
 	return nil

@@ -24,6 +24,18 @@ const (
 	recordDead    = "dead"
 )
 
+// callOptions are the options of one call of Fail, Postpone, Behind or Bury.
+type callOptions struct {
+	delivery.Details
+	direct bool // the application has called the store, so Details is zero
+}
+
+// optionsOf returns the options of a call. Only exported methods use it.
+func optionsOf(ctx context.Context) callOptions {
+	details, ok := delivery.StoreOptionsIn[delivery.Details](ctx)
+	return callOptions{Details: details, direct: !ok}
+}
+
 // record is the in-memory form of a row in inbox_stored. A record that Store.lock returns has no
 // payload, topic or ordering key, because changing a message's state does not need them.
 type record struct {
@@ -35,6 +47,7 @@ type record struct {
 	origin             rowformat.Origin
 	ids                delivery.IDs // set only for a delivery
 	keepPayloads       bool         // see delivery.Details
+	movedFrom          string       // see delivery.Details
 	direct             bool         // the application has called the store, and cannot choose another ID
 	attempts           int
 	lastError          sql.NullString
@@ -42,33 +55,31 @@ type record struct {
 }
 
 // newRecord returns the record of a broker's message that enters the retry queue.
-func newRecord(ctx context.Context, p inbox.Postponed) *record {
-	details, ok := delivery.DetailsIn(ctx)
-	if !ok {
-		details.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
+func newRecord(p inbox.Postponed, opts callOptions) *record {
+	if opts.direct {
+		opts.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
 	}
 	msg := message.NewMessage(p.UUID, p.Payload)
 	maps.Copy(msg.Metadata, p.Metadata)
 	p.Key.Claim = nil
 	return &record{
 		queue: rowformat.RetryQueue(p.Key.Consumer), state: recordPending, key: p.Key,
-		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: details.Origin, ids: details.IDs, keepPayloads: details.KeepPayloads, direct: !ok,
+		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: opts.Origin, ids: opts.IDs, keepPayloads: opts.KeepPayloads, direct: opts.direct,
 	}
 }
 
 // newDeadRecord builds the row to store for a message that is passed to Bury. If the application
 // calls Bury directly, the row is not marked as coming from a broker, so a replay delivers it
 // regardless of topic.
-func newDeadRecord(ctx context.Context, d inbox.Dead) *record {
-	details, ok := delivery.DetailsIn(ctx)
-	if !ok {
-		details.UUID = d.MessageID
+func newDeadRecord(d inbox.Dead, opts callOptions) *record {
+	if opts.direct {
+		opts.UUID = d.MessageID
 	}
-	r := newRecord(ctx, inbox.Postponed{
+	r := newRecord(inbox.Postponed{
 		Key:  inbox.Key{Consumer: d.Consumer, MessageID: d.MessageID, Tenant: d.Tenant, IdempotencyKey: d.IdempotencyKey},
-		UUID: details.UUID, Topic: d.Topic, Payload: d.Payload, Metadata: d.Metadata, OrderingKey: details.OrderingKey,
-	})
-	r.origin = details.Origin
+		UUID: opts.UUID, Topic: d.Topic, Payload: d.Payload, Metadata: d.Metadata, OrderingKey: opts.OrderingKey,
+	}, opts)
+	r.origin, r.movedFrom = opts.Origin, opts.MovedFrom
 	r.fail(d.Error, d.Attempts)
 	return r
 }
@@ -79,12 +90,12 @@ func (r *record) fail(cause string, attempts int) {
 	r.lastError, r.attempts = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}, attempts
 }
 
-// refineKey updates the tenant and idempotency key of a message from a broker to those in key,
+// refineKey updates the tenant and idempotency key of a message from a broker to those of failed,
 // which the latest delivery computed. The stored values may be guesses, if an earlier delivery
 // failed before computing them. A message that Accept stored is left unchanged.
-func (r *record) refineKey(ctx context.Context, key inbox.Key) {
-	if details, ok := delivery.DetailsIn(ctx); ok && r.origin.Broker {
-		r.key.Tenant, r.key.IdempotencyKey, r.origin = key.Tenant, key.IdempotencyKey, details.Origin
+func (r *record) refineKey(failed *record) {
+	if !failed.direct && r.origin.Broker {
+		r.key.Tenant, r.key.IdempotencyKey, r.origin = failed.key.Tenant, failed.key.IdempotencyKey, failed.origin
 	}
 }
 

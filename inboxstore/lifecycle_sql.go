@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
@@ -74,7 +75,7 @@ func (s *Store) lockFailed(ctx context.Context, held *claim, failed *record) (*r
 		return nil, err
 	}
 	r.lastError, r.attempts = failed.lastError, failed.attempts
-	r.refineKey(ctx, failed.key)
+	r.refineKey(failed)
 	return r, nil
 }
 
@@ -99,7 +100,7 @@ func (s *Store) fenced(ctx context.Context, statement string, args ...any) error
 // handled. To find out, it inserts the message's inbox row and deletes it again. If it returns nil,
 // concurrent deliveries of the message block until the transaction of ctx ends.
 func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
-	outcome, _, err := s.stage(ctx, r.confirmedKey())
+	outcome, _, err := s.stage(ctx, r.confirmedKey(), delivery.BeginOptions{})
 	if err = unlessFresh(outcome, err); err == nil {
 		_, err = s.exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -139,7 +140,8 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 	if errors.Is(err, errLockWait) {
 		return outcome, nil
 	}
-	if outcome == inbox.Fresh && m.unstageStale(ctx, row) {
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	if outcome == inbox.Fresh && m.unstageStale(ctx, row, opts) {
 		return inbox.InFlight, nil
 	}
 	if err == nil && outcome == inbox.Duplicate {

@@ -15,7 +15,8 @@ import (
 
 // Bury behaves like [Store.Bury].
 func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
-	failed := newDeadRecord(ctx, d)
+	opts := optionsOf(ctx)
+	failed := newDeadRecord(d, opts)
 	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
 		return err
 	}
@@ -23,12 +24,12 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	if held != nil && !sameRows(held.store, m) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
 	}
-	hook, reserve, bury := newDeadHook(ctx, d, failed), m.reserveUnhandled, m.buryUnhandled
+	hook, reserve, bury := newDeadHook(delivery.DeadHookIn(ctx), d, failed, opts), m.reserveUnhandled, m.buryUnhandled
 	if held != nil && !held.retry {
 		reserve, bury = m.reserveAccepted, m.buryAccepted
 	}
 	var buryErr error
-	err := m.work.Do(uow.Detach(delivery.LimitDeadHook(ctx)), func(ctx context.Context) error {
+	err := m.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
 		if err := reserve(ctx, held, failed); err != nil {
 			return err
 		}
@@ -90,12 +91,12 @@ func (m *Memory) reserveUnhandled(ctx context.Context, held *claim, r *record) e
 }
 
 // buryUnhandled marks a message that reserveUnhandled has reserved as dead.
-func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) error {
+func (m *Memory) buryUnhandled(_ context.Context, held *claim, r *record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.remove(m.rowOf(r.confirmedKey()))
-	if details, _ := delivery.DetailsIn(ctx); details.MovedFrom != "" {
-		id := identities(inbox.Key{Consumer: r.key.Consumer, MessageID: details.MovedFrom})[0]
+	if r.movedFrom != "" {
+		id := identities(inbox.Key{Consumer: r.key.Consumer, MessageID: r.movedFrom})[0]
 		if m.retryingOrDead(id) == nil {
 			return inbox.ErrInFlight
 		}
@@ -103,7 +104,7 @@ func (m *Memory) buryUnhandled(ctx context.Context, held *claim, r *record) erro
 		delete(m.dead, id)
 	}
 	if held != nil || r.origin.Broker {
-		retry, err := m.failRetry(ctx, held, r)
+		retry, err := m.failRetry(held, r)
 		if err != nil {
 			return err
 		}

@@ -9,13 +9,16 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // Fail behaves like [Store.Fail].
 func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
+	return m.fail(ctx, f, optionsOf(ctx))
+}
+
+func (m *Memory) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
 	if err := errors.Join(key.Validate(), m.made()); err != nil {
 		return 0, err
@@ -23,7 +26,7 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	id := identities(key)[0]
-	if row := m.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID) {
+	if row := m.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
 		return 0, inbox.ErrInFlight // see Store.requireUnerased
 	}
 	known := m.failures[id]
@@ -31,10 +34,9 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 		known = &Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}
 		m.failures[id] = known
 	}
-	details, _ := delivery.DetailsIn(ctx)
-	grace := details.Grace
-	if details.Earliest != nil {
-		grace = max(grace, details.Earliest(known.Attempts))
+	grace := opts.Grace
+	if opts.Earliest != nil {
+		grace = max(grace, opts.Earliest(known.Attempts))
 	}
 	if !f.Counted {
 		known.Attempts++
@@ -44,7 +46,7 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	}
 	known.Attempts = max(1, known.Attempts)
 	known.Topic, known.LastError, known.LastFailedAt = f.Topic, inbox.Clean(f.Error, MaxErrorLength), time.Now()
-	if mayLeaveBacklog(ctx, f) {
+	if mayLeaveBacklog(ctx, f, opts) {
 		m.leaveBacklog(id)
 	}
 	return known.Attempts, nil

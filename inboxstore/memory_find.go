@@ -20,7 +20,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	if err := errors.Join(l.Validate(), m.made()); err != nil {
 		return nil, err
 	}
-	if delivery.FailureCountOnly(ctx) {
+	if opts, _ := delivery.StoreOptionsIn[delivery.FindOptions](ctx); opts.FailureCountOnly {
 		return findFailureCount(ctx, m, l)
 	}
 	named := []holder{{l.Consumer, l.MessageID}}

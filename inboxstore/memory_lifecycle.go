@@ -26,16 +26,17 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(att
 	if held != nil && !sameRows(held.store, m) {
 		return held.store.lifecycle().Postpone(ctx, p, pause)
 	}
-	if err := m.requireOwnRow(held, newRecord(ctx, p)); err != nil { // Fail is not rolled back
+	opts := optionsOf(ctx)
+	if err := m.requireOwnRow(held, newRecord(p, opts)); err != nil { // Fail is not rolled back
 		return 0, 0, err
 	}
-	if attempts, err = m.countPostponed(ctx, p); err != nil {
+	if attempts, err = m.countPostponed(ctx, p, opts); err != nil {
 		return 0, 0, err
 	}
 	if wait = pause(attempts); wait <= 0 {
 		return attempts, 0, nil
 	}
-	failed := newRecord(ctx, p)
+	failed := newRecord(p, opts)
 	failed.fail(p.Error, attempts)
 	if err := m.schedule(ctx, held, failed, wait); err != nil {
 		return 0, 0, err
@@ -57,7 +58,7 @@ func (m *Memory) schedule(ctx context.Context, held *claim, failed *record, wait
 	if held == nil && m.rows[identities(failed.key)[0]].taken() {
 		return nil
 	}
-	r, err := m.failRetry(ctx, held, failed)
+	r, err := m.failRetry(held, failed)
 	if err == nil {
 		r.receipt, r.due = "", time.Now().Add(wait)
 	}
@@ -66,7 +67,7 @@ func (m *Memory) schedule(ctx context.Context, held *claim, failed *record, wait
 
 // failRetry stores the error and attempt count of a failed delivery in the retry queue. If held is
 // nil, the message came directly from a broker and is enqueued first. The caller holds the lock.
-func (m *Memory) failRetry(ctx context.Context, held *claim, failed *record) (*memoryRetry, error) {
+func (m *Memory) failRetry(held *claim, failed *record) (*memoryRetry, error) {
 	r := m.retries[identities(failed.key)[0]]
 	switch {
 	case held == nil:
@@ -79,7 +80,7 @@ func (m *Memory) failRetry(ctx context.Context, held *claim, failed *record) (*m
 	case r == nil || r.receipt != held.lease.Receipt:
 		return nil, inbox.ErrInFlight
 	default:
-		r.refineKey(ctx, failed.key)
+		r.refineKey(failed)
 	}
 	r.lastError, r.attempts = failed.lastError, failed.attempts
 	return r, nil
@@ -107,8 +108,8 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	if err := m.made(); err != nil || heldBy(ctx, p.Key) != nil {
 		return false, false, err
 	}
-	details, _ := delivery.DetailsIn(ctx)
-	how, id := details.Queueing, identities(p.Key)[0]
+	opts := optionsOf(ctx)
+	how, id := opts.Queueing, identities(p.Key)[0]
 	if how.Blocked != nil {
 		*how.Blocked = func(context.Context) bool {
 			m.mu.Lock()
@@ -119,8 +120,8 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits boo
 	defer wakeConsumer(m, p.Key.Consumer)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mergeKeys(&p, details)
-	known, r := m.retryingOrDead(id), newRecord(ctx, p)
+	m.mergeKeys(&p, opts.Details)
+	known, r := m.retryingOrDead(id), newRecord(p, opts)
 	verdict, taken := r.compare(known)
 	switch head, row := m.head(p), m.rows[id]; {
 	case known != nil && (how.KeepStored || how.KeepIdentical && r.isUnchanged(known)):

@@ -30,7 +30,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
 	}
-	if delivery.FailureCountOnly(ctx) {
+	if opts, _ := delivery.StoreOptionsIn[delivery.FindOptions](ctx); opts.FailureCountOnly {
 		return findFailureCount(ctx, s, l)
 	}
 	if !s.has("find_message") {

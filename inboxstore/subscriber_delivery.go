@@ -208,7 +208,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		if cause != nil {
 			reason += ": " + cause.Error()
 		}
-		ctx = delivery.WithDetails(ctx, delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID})
+		ctx = delivery.WithStoreOptions(ctx, delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID})
 		err = store.lifecycle().Bury(ctx, inbox.Dead{
 			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: row.Envelope.Topic,
 			Payload: state.Original.Payload, Metadata: state.Original.Metadata, Error: reason, Attempts: row.Rejections + 1,

@@ -337,7 +337,7 @@ func (e *executor) countBeforeStart() int {
 	if !e.policy.CountBeforeStart || e.policy.MaxAttempts < 0 || e.record.Key.Validate() != nil || delivery.UnreadableIn(e.ctx) != nil {
 		return 0
 	}
-	n, err := e.store.Fail(delivery.WithDetails(e.ctx, delivery.Details{Provisional: true}), e.record.Failure(errBegun, false))
+	n, err := e.store.Fail(delivery.WithStoreOptions(e.ctx, delivery.Details{Provisional: true}), e.record.Failure(errBegun, false))
 	if err != nil {
 		return 0
 	}
@@ -375,7 +375,7 @@ func (a *attemptsStage) logNextTry(key inbox.Key, topic string, attempts int, wa
 // context.
 func (e *executor) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
 	r.Details.Tenant = r.Key.Tenant
-	return context.WithTimeout(delivery.WithDetails(context.WithoutCancel(e.ctx), r.Details), countTimeout)
+	return context.WithTimeout(delivery.WithStoreOptions(context.WithoutCancel(e.ctx), r.Details), countTimeout)
 }
 
 func (e *executor) untilAvailable(call func() error) error {
@@ -415,7 +415,7 @@ func Attempt(ctx context.Context) (int, error) {
 	return n.get(ctx)
 }
 
-// finder reads failure counts; see [delivery.WithFailureCountOnly]. The stores of package
+// finder reads failure counts; see [delivery.FindOptions]. The stores of package
 // inboxstore implement it.
 type finder interface {
 	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
@@ -462,7 +462,7 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	}
 	failures := 0
 	for _, id := range r.CountedIDs(c.queued) {
-		found, err := e.finder.Find(delivery.WithFailureCountOnly(ctx), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
+		found, err := e.finder.Find(delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true}), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
 		if err != nil {
 			return 0, fmt.Errorf("attempt: %w", err)
 		}

@@ -75,6 +75,7 @@ func (e *executor) markDead(r identity.Record, attempts int, cause error, line l
 func (e *executor) bury(failed identity.Record, attempts int, counted bool, cause error, line logline.Error) error {
 	r := failed.ForDeadHook()
 	e.number.start(attempts) // the hook cannot read the count, which Bury deletes
+	r.Details.LimitHook = e.limitDeadHook
 	ctx, cancel := e.storeContext(r)
 	defer cancel()
 	err := e.store.Bury(e.withDeadHook(ctx), r.Dead(cause, attempts))
@@ -113,8 +114,7 @@ func (e *executor) reportDead(r identity.Record, attempts int, cause error, line
 	line.Log(e.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
 }
 
-// withDeadHook returns the context in which Bury runs the hook. Like a handler, the hook may query
-// the pool directly, so its transaction must leave the spare connections free.
+// withDeadHook returns the context in which Bury runs the hook.
 func (e *executor) withDeadHook(ctx context.Context) context.Context {
 	if e.spentHook {
 		return delivery.WithDeadHook(ctx, func(context.Context, inbox.Dead) error { return nil })
@@ -122,16 +122,22 @@ func (e *executor) withDeadHook(ctx context.Context) context.Context {
 	if e.skipHook {
 		return delivery.WithDeadHook(ctx, nil)
 	}
+	return delivery.WithDeadHook(ctx, delivery.DeadHook(e.cfg.OnDead))
+}
+
+// limitDeadHook implements [delivery.Details.LimitHook]. Like a handler, the hook may query the pool
+// directly, so its transaction must leave the spare connections free.
+func (e *executor) limitDeadHook(ctx context.Context) context.Context {
+	if e.spentHook {
+		return ctx
+	}
 	cfg := UnitOfWorkConfig{Logger: e.cfg.Logger, weakIsolation: &e.weakIsolation}
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
-	limit := func(ctx context.Context) context.Context {
-		r := cfg.request(ctx, e.record.Key.Consumer)
-		r.Urgent = true // a backlog can outlast countTimeout, and the handler would then run again
-		return r
-	}
-	return delivery.WithDeadHookLimit(delivery.WithDeadHook(ctx, delivery.DeadHook(e.cfg.OnDead)), limit)
+	r := cfg.request(ctx, e.record.Key.Consumer)
+	r.Urgent = true // a backlog can outlast countTimeout, and the handler would then run again
+	return r
 }
 
 // retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.

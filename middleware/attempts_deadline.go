@@ -193,7 +193,7 @@ func (e *executor) keepOverdue() (kept bool, err error) {
 	r := e.record
 	r.Key.MessageID, r.Details = matches[len(matches)-1].rowID, delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
 	err = e.untilAvailable(func() (err error) {
-		kept, _, err = e.retryQueue.Behind(delivery.WithDetails(e.ctx, r.Details), r.Postponed())
+		kept, _, err = e.retryQueue.Behind(delivery.WithStoreOptions(e.ctx, r.Details), r.Postponed())
 		return err
 	})
 	if kept {

@@ -126,7 +126,7 @@ func (e *executor) queue(r identity.Record, how delivery.Queueing) (kept, hasCop
 		r = with
 		r.Details.Probed = r.Details.Probed || r.Delivery.Probed.Load()
 		e.queuedID, r.Details.Queueing = r.Key.MessageID, how
-		kept, hasCopy, err = e.retryQueue.Behind(delivery.WithDetails(e.ctx, r.Details), r.Postponed())
+		kept, hasCopy, err = e.retryQueue.Behind(delivery.WithStoreOptions(e.ctx, r.Details), r.Postponed())
 		return errors.Is(err, delivery.ErrIDTaken)
 	}
 	first, mayProbe := r.WithOrigin(e.ctx, e.entered).Distinct(), e.canProbe && e.lastProbe == nil

@@ -105,7 +105,7 @@ func (t *batchTx) transact() error {
 func (t *batchTx) begin(ctx context.Context) (err error) {
 	t.outcomes, t.fresh = make([]inbox.Outcome, len(t.members)), t.fresh[:0] // the zero value is Fresh
 	if t.b.store != nil {
-		ctx, t.firsts = inbox.WithFirsts(delivery.WithBatchClaims(ctx, claimsOf(t.members)))
+		ctx, t.firsts = inbox.WithFirsts(delivery.WithStoreOptions(ctx, delivery.BeginOptions{Claims: claimsOf(t.members)}))
 		if t.outcomes, err = t.b.store.TryBeginBatch(ctx, keysOf(t.members)); err != nil {
 			return err
 		}

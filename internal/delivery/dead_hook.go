@@ -20,24 +20,7 @@ type HookedHandler interface {
 	Isolation() sql.IsolationLevel
 }
 
-type (
-	deadHookKey  struct{}
-	hookLimitKey struct{}
-)
-
-// WithDeadHookLimit returns a context in which Bury begins a hook's transaction with the context
-// that limit returns, so that the transaction counts toward the pool's limit.
-func WithDeadHookLimit(ctx context.Context, limit func(context.Context) context.Context) context.Context {
-	return context.WithValue(ctx, hookLimitKey{}, limit)
-}
-
-// LimitDeadHook returns the context with which to begin the transaction that runs the hook of ctx.
-func LimitDeadHook(ctx context.Context) context.Context {
-	if limit, ok := ctx.Value(hookLimitKey{}).(func(context.Context) context.Context); ok && DeadHookIn(ctx) != nil {
-		return limit(ctx)
-	}
-	return ctx
-}
+type deadHookKey struct{}
 
 // WithDeadHook returns a context in which Bury runs hook. A nil hook hides any hook of ctx.
 func WithDeadHook(ctx context.Context, hook DeadHook) context.Context {
@@ -53,7 +36,7 @@ func DeadHookIn(ctx context.Context) DeadHook {
 	if hook, set := ctx.Value(deadHookKey{}).(DeadHook); set {
 		return hook
 	}
-	if _, internal := DetailsIn(ctx); !internal {
+	if _, internal := StoreOptionsIn[Details](ctx); !internal {
 		return nil
 	}
 	if handler, ok := RouteIn(ctx).Handler.(HookedHandler); ok {

@@ -14,9 +14,7 @@ import (
 // callers that check only for that documented error still match it.
 var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or was stored with Accept", inbox.ErrInFlight)
 
-// Details are extra arguments for the inbox store's methods Fail, Postpone, Behind and Bury. They
-// travel in the context, because custom stores implement those methods and their signatures cannot
-// change.
+// Details are extra arguments for the inbox store's methods Fail, Postpone, Behind and Bury.
 type Details struct {
 	rowformat.Origin
 	UUID, OrderingKey string
@@ -47,6 +45,9 @@ type Details struct {
 	MessageID, FormerID string
 	// Uncounted makes Postpone leave the failure count and the history unchanged.
 	Uncounted bool
+	// LimitHook, if set, returns the context with which Bury begins a transaction that runs a dead
+	// hook, so that the transaction counts toward the pool's limit.
+	LimitHook func(context.Context) context.Context
 }
 
 // IDs describes what a consumer's middlewares have done to message IDs in this process.
@@ -61,31 +62,37 @@ const (
 	IDsChanged
 )
 
-type (
-	batchKey   struct{}
-	detailsKey struct{}
-)
-
-// WithDetails returns a context that carries details, for a call to the store.
-func WithDetails(ctx context.Context, details Details) context.Context {
-	return context.WithValue(ctx, detailsKey{}, details)
+// FindOptions are extra arguments for the inbox store's Find method.
+type FindOptions struct {
+	// FailureCountOnly makes Find read only the failure count of one consumer's message. Find then
+	// uses the transaction of its context, if there is one.
+	FailureCountOnly bool
 }
 
-// DetailsIn returns the [Details] that a middleware attached to ctx with [WithDetails]. It returns
-// false if there are none, as when the application calls the store directly.
-func DetailsIn(ctx context.Context) (Details, bool) {
-	details, ok := ctx.Value(detailsKey{}).(Details)
-	return details, ok
+// BeginOptions are extra arguments for the inbox store's TryBeginBatch method. TryBegin and
+// TryBeginShared accept them too, because a wrapper may implement a batch with those methods.
+type BeginOptions struct {
+	// Claims holds, by message ID, the lease of each message that is delivered from the inbox table.
+	Claims map[string]inbox.Claim
 }
 
-// WithBatchClaims returns a context for TryBeginBatch. claims holds, by message ID, the lease of
-// each message in the batch that is delivered from the inbox table.
-func WithBatchClaims(ctx context.Context, claims map[string]inbox.Claim) context.Context {
-	return context.WithValue(ctx, batchKey{}, claims)
+// StoreOptions are the extra arguments of one call to the inbox store. They travel in the context,
+// because the call must pass through the application's wrappers, whose signatures cannot change.
+// The store's exported method reads them and passes them on as arguments.
+type StoreOptions interface {
+	Details | FindOptions | BeginOptions
 }
 
-// BatchClaim returns the claim that [WithBatchClaims] has set for a message ID, or nil.
-func BatchClaim(ctx context.Context, id string) inbox.Claim {
-	claims, _ := ctx.Value(batchKey{}).(map[string]inbox.Claim)
-	return claims[id]
+type storeOptionsKey struct{}
+
+// WithStoreOptions returns the context for one call to the store. It replaces any options of ctx.
+func WithStoreOptions[T StoreOptions](ctx context.Context, opts T) context.Context {
+	return context.WithValue(ctx, storeOptionsKey{}, opts)
+}
+
+// StoreOptionsIn returns the options of ctx. It returns false if there are none of type T, as when
+// the application calls the store directly.
+func StoreOptionsIn[T StoreOptions](ctx context.Context) (T, bool) {
+	opts, ok := ctx.Value(storeOptionsKey{}).(T)
+	return opts, ok
 }

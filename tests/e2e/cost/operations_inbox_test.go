@@ -64,8 +64,8 @@ var inboxOperations = []operation{
 		for range 2 {
 			must(f.in.Fail(ctx, failure))
 		}
-		must(f.in.Fail(delivery.WithDetails(ctx, delivery.Details{Grace: time.Hour}), failure))
-		f.transaction(delivery.WithFailureCountOnly(ctx), func(ctx context.Context) {
+		must(f.in.Fail(delivery.WithStoreOptions(ctx, delivery.Details{Grace: time.Hour}), failure))
+		f.transaction(delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true}), func(ctx context.Context) {
 			equal(2, must(f.in.Find(ctx, inbox.Lookup{Consumer: failure.Consumer, MessageID: failure.MessageID}))[0].Attempts)
 		})
 		for range 2 {
@@ -134,7 +134,7 @@ var inboxOperations = []operation{
 		check(f.in.Retire(ctx, first))
 	}},
 	{"inbox: check an ordering key", func(ctx context.Context, f *fixture) {
-		ctx = delivery.WithDetails(ctx, delivery.Details{TopicKey: "topic"})
+		ctx = delivery.WithStoreOptions(ctx, delivery.Details{TopicKey: "topic"})
 		kept, _, err := f.in.Behind(ctx, postponed(f.key(), f.id()))
 		check(err)
 		equal(false, kept)
@@ -142,7 +142,7 @@ var inboxOperations = []operation{
 	{"inbox: check an ordered topic", func(ctx context.Context, f *fixture) {
 		p := postponed(f.key(), "topic")
 		p.Topic = idle.topic
-		kept, _, err := f.in.Behind(delivery.WithDetails(ctx, delivery.Details{TopicKey: "topic"}), p)
+		kept, _, err := f.in.Behind(delivery.WithStoreOptions(ctx, delivery.Details{TopicKey: "topic"}), p)
 		check(err)
 		equal(false, kept)
 	}},
@@ -223,5 +223,5 @@ func dead(key inbox.Key) inbox.Dead {
 }
 
 func fromBroker(ctx context.Context) context.Context {
-	return delivery.WithDetails(ctx, delivery.Details{Origin: rowformat.Origin{Broker: true}})
+	return delivery.WithStoreOptions(ctx, delivery.Details{Origin: rowformat.Origin{Broker: true}})
 }
