@@ -90,6 +90,11 @@ func WithStoreOptions[T StoreOptions](ctx context.Context, opts T) context.Conte
 	return context.WithValue(ctx, storeOptionsKey{}, opts)
 }
 
+// WithoutStoreOptions hides the options of ctx from application code that a store method runs.
+func WithoutStoreOptions(ctx context.Context) context.Context {
+	return context.WithValue(ctx, storeOptionsKey{}, nil)
+}
+
 // StoreOptionsIn returns the options of ctx. It returns false if there are none of type T, as when
 // the application calls the store directly.
 func StoreOptionsIn[T StoreOptions](ctx context.Context) (T, bool) {
