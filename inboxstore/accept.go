@@ -2,16 +2,97 @@ package inboxstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
+
+// Envelope is a message to store in the durable inbox for one consumer. The consumer and the
+// message ID together identify it. Only Consumer and Message are required. The size limits of
+// [outboxstore.Envelope] apply.
+//
+// Topic records where the message came from, for the handler and for operators. It defaults to the
+// consumer's name.
+type Envelope struct {
+	// Consumer is the consumer that will handle the message, usually the handler's name.
+	Consumer string
+	outboxstore.Envelope
+}
+
+// Outcome indicates whether an envelope was stored or was a duplicate.
+type Outcome int
+
+const (
+	// Accepted means that the message is new. It is stored when the transaction commits.
+	Accepted Outcome = iota + 1
+	// AlreadyAccepted means that the message is a duplicate: the consumer has already accepted or
+	// processed it, or is retrying it.
+	AlreadyAccepted
+)
+
+// String returns the name of the outcome as it appears in logs.
+func (o Outcome) String() string {
+	switch o {
+	case Accepted:
+		return "accepted"
+	case AlreadyAccepted:
+		return "already accepted"
+	}
+	return fmt.Sprintf("Outcome(%d)", int(o))
+}
+
+// Result is the result of accepting one envelope.
+type Result struct {
+	Outcome Outcome
+	// Envelope is the envelope that the inbox has stored. For a new message, it is the envelope
+	// that was passed in, with the same Message pointer. For a duplicate, it is the envelope of the
+	// earlier message that has the same ID or idempotency key.
+	//
+	// If the earlier message was processed directly from a broker, or was purged or erased,
+	// Envelope holds only the consumer, ID, tenant and idempotency key, and Seq is 0.
+	Envelope Envelope
+	// Seq is the row number. Messages with the same ordering key are handled in Seq order.
+	Seq int64
+	// Conflict reports that the message is a duplicate whose payload differs from the stored
+	// original.
+	Conflict bool
+}
+
+// checkConsumers returns an error for each envelope whose consumer name is invalid, joined into
+// one.
+func checkConsumers(envelopes []Envelope) error {
+	var errs []error
+	for i, e := range envelopes {
+		if fault := rowformat.ConsumerProblem(e.Consumer); fault != "" {
+			errs = append(errs, fmt.Errorf("inboxstore: envelope %d: %w: Consumer %s", i, outboxstore.ErrInvalid, fault))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// byConsumer returns the sorted consumer names and the envelope indexes for each consumer. Each
+// consumer's rows are also sorted when they are inserted. The consistent order prevents a deadlock
+// between calls that pass the same envelopes in different orders.
+func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]int) {
+	slots = map[string][]int{}
+	for i, e := range envelopes {
+		if _, known := slots[e.Consumer]; !known {
+			consumers = append(consumers, e.Consumer)
+		}
+		slots[e.Consumer] = append(slots[e.Consumer], i)
+	}
+	slices.Sort(consumers)
+	return consumers, slots
+}
 
 // Accept stores messages in the durable inbox, in the unit of work of ctx. A [Subscriber] or the
 // router delivers them later to the handler of their consumer. Accept returns one result per
@@ -107,8 +188,7 @@ type lifecycle interface {
 	failureCount(ctx context.Context, key inbox.Key) (int, error)
 }
 
-func (s *Store) lifecycle() lifecycle  { return s }
-func (m *Memory) lifecycle() lifecycle { return m }
+func (s *Store) lifecycle() lifecycle { return s }
 
 func accept(ctx context.Context, to acceptor, envelopes []Envelope) ([]Result, error) {
 	if err := checkConsumers(envelopes); err != nil {
@@ -165,3 +245,86 @@ func identityOnly(key inbox.Key) outboxstore.Result {
 		Message: message.NewMessage(key.MessageID, nil), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
 	}}
 }
+
+// PublisherConfig configures [NewPublisher].
+type PublisherConfig struct {
+	// Consumers maps each topic to the consumers that receive its messages. Publishing to a topic
+	// without consumers is an error, because the messages would be lost.
+	//
+	// If Consumers is nil, each topic has one consumer, whose name is the topic.
+	Consumers map[string][]string
+	// Own makes the publisher commit a message in a new transaction if the message's context
+	// carries no unit of work. Set it when an outbox forwarder uses the publisher.
+	//
+	// By default, publishing without a unit of work returns [uow.ErrNoTransaction].
+	Own bool
+}
+
+// NewPublisher returns a Watermill publisher that writes to the durable inbox, so that the inbox
+// can replace a broker. Publish accepts each message for every consumer of its topic, in the unit
+// of work of the message's context.
+//
+// A duplicate is not an error, unless its payload differs from the stored message. Publish then
+// returns [outboxstore.ErrConflict].
+//
+// The publisher is safe for concurrent use if the messages belong to different units of work. Its
+// Close method does nothing.
+func NewPublisher(store Acceptor, cfg PublisherConfig) (message.Publisher, error) {
+	errs := []error{checkStore(store, "publisher")}
+	for topic, consumers := range cfg.Consumers {
+		for _, consumer := range consumers {
+			if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
+				errs = append(errs, fmt.Errorf("inboxstore: PublisherConfig.Consumers of topic %q: %w", topic, err))
+			}
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	return publisher{store, cfg}, nil
+}
+
+type publisher struct {
+	store Acceptor
+	cfg   PublisherConfig
+}
+
+// Publish implements [message.Publisher].
+func (p publisher) Publish(topic string, messages ...*message.Message) error {
+	consumers := []string{topic}
+	if p.cfg.Consumers != nil {
+		if consumers = p.cfg.Consumers[topic]; len(consumers) == 0 {
+			return fmt.Errorf("inboxstore: publish: topic %q has no consumer; add a consumer to PublisherConfig.Consumers", topic)
+		}
+	}
+	for _, msg := range messages {
+		envelopes := make([]Envelope, len(consumers))
+		for i, consumer := range consumers {
+			envelopes[i] = Envelope{Consumer: consumer, Envelope: outboxstore.FromMessage(topic, msg)}
+			if delivery.OptionsOf(msg).KeyInherited {
+				envelopes[i].IdempotencyKey = ""
+			}
+		}
+		results, err := p.accept(msg.Context(), envelopes)
+		if err != nil {
+			return err
+		}
+		for _, r := range results {
+			if r.Conflict {
+				return fmt.Errorf("%w: consumer %q, ID %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
+			}
+		}
+	}
+	return nil
+}
+
+func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, error) {
+	results, err := p.store.Accept(ctx, envelopes...)
+	if p.cfg.Own && errors.Is(err, uow.ErrNoTransaction) {
+		return p.store.AcceptOwn(ctx, envelopes...)
+	}
+	return results, err
+}
+
+// Close does nothing, because the publisher holds no resources.
+func (publisher) Close() error { return nil }

@@ -25,3 +25,12 @@ func (Disabled) Complete(context.Context, inbox.Key) error { return nil }
 
 // Abandon always returns true: there is no inbox row, so a redelivery is handled again.
 func (Disabled) Abandon(context.Context, inbox.Key) (bool, error) { return true, nil }
+
+// TryBeginBatch validates the keys and returns [inbox.Fresh] for each of them.
+func (Disabled) TryBeginBatch(_ context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+	_, err := newKeyBatch(keys)
+	return make([]inbox.Outcome, len(keys)), err // the zero value is Fresh
+}
+
+// Seen returns false for every valid key.
+func (Disabled) Seen(_ context.Context, key inbox.Key) (bool, error) { return false, key.Validate() }

@@ -204,3 +204,44 @@ func (s *Store) readContent(ctx context.Context, r *record, seq int64, dead bool
 	})
 	return known, err
 }
+
+// The functions below handle the rows of inbox_stored whose ID is not that of their message, such as
+// rows with an ID of the form "ID#DIGEST"; see package identity.
+
+// copyIDs returns the IDs of the "ID#DIGEST" rows that hold the consumer's message id.
+func (s *Store) copyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
+	if !s.has("find_copies") {
+		return nil, nil
+	}
+	from, to := ident.CopyRange(id)
+	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
+		err := s.each(ctx, "find_copies", []any{queue, from, to}, func(scan func(...any) error) error {
+			var rowID, metadata string
+			if err := scan(&rowID, &metadata); err != nil {
+				return err
+			}
+			if _, origin := rowformat.Parse(queue, rowID, nil, metadata); ident.OfRow(rowID, origin) == id {
+				ids = append(ids, rowID)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
+}
+
+// hookedCopies returns the IDs of a message's copies for which the dead hook has committed. Release
+// f43aed7 ran the hook for each copy.
+func (s *Store) hookedCopies(ctx context.Context, consumer, id string) (hooked []string, err error) {
+	copies, err := s.copyIDs(ctx, consumer, id)
+	for _, id := range copies {
+		if state, err := s.inboxState(ctx, rowformat.DeadHookConsumer(consumer), id); err != nil {
+			return nil, err
+		} else if state != "" {
+			hooked = append(hooked, id)
+		}
+	}
+	return hooked, err
+}

@@ -32,4 +32,10 @@ var (
 		Detail:  "A failed message was stored in the inbox, but this process cannot retry or replay it: its inbox subscribers for this consumer receive only other topics.",
 		Remedy:  "Subscribe the inbox subscriber to the topic on which the message arrived from the broker.",
 	}
+	logWebhookBodyConsumed = logline.Error{
+		Event:   "webhook_body_consumed",
+		Message: "Request body was read before the webhook",
+		Detail:  "Other code, such as a middleware that parses forms, has read the body. The webhook stores nothing, and responds with 500 so that the sender retries.",
+		Remedy:  "Remove that middleware from the route, or make it restore Request.Body. A middleware that changes the body must update Request.ContentLength.",
+	}
 )

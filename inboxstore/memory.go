@@ -7,9 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"go.opentelemetry.io/otel/metric"
+
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -124,123 +126,6 @@ func (m *Memory) made() error {
 // Check only calls [Memory.Validate], because there is no database to check.
 func (m *Memory) Check(context.Context) error { return m.Validate() }
 
-// TryBegin behaves like [Store.TryBegin].
-func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-	if err := errors.Join(key.Validate(), m.Validate()); err != nil {
-		return inbox.InFlight, err
-	}
-	conn, err := m.work.Conn(ctx)
-	if err != nil {
-		return inbox.InFlight, err
-	}
-	if c := claimOf(m, key); c != nil {
-		return m.fence(ctx, key, c)
-	}
-	row, outcome, err := m.take(ctx, conn, key)
-	if errors.Is(err, errLockWait) {
-		return outcome, nil
-	}
-	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	if outcome == inbox.Fresh && m.unstageStale(ctx, row, opts) {
-		return inbox.InFlight, nil
-	}
-	if err == nil && outcome == inbox.Duplicate {
-		inbox.TellFirst(ctx, key, m.first(row))
-	}
-	return outcome, err
-}
-
-// first describes the original message that row records, for reporting to a duplicate delivery.
-func (m *Memory) first(row *memoryRow) inbox.First {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return inbox.First{MessageID: row.key.MessageID, Accepted: row.unhandled()}
-}
-
-// errLockWait is the equivalent of a database's lock timeout error.
-var errLockWait = errors.New("inboxstore: timed out waiting for another transaction that holds the same message")
-
-// take inserts the inbox row for key, or returns the existing row that conflicts with it. If
-// another transaction locks that row, take waits up to lockWait for it to end.
-func (m *Memory) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
-	bound := time.NewTimer(m.lockWait)
-	defer bound.Stop()
-	for {
-		row, outcome, ended, err := m.stage(ctx, conn, key)
-		if err != nil || ended == nil {
-			return row, outcome, err
-		}
-		select {
-		case <-ended:
-		case <-bound.C:
-			return nil, inbox.InFlight, errLockWait
-		case <-ctx.Done():
-			return nil, inbox.InFlight, ctx.Err()
-		}
-	}
-}
-
-// stage inserts the inbox row for key, or returns the existing row that conflicts with it. A match
-// by message ID takes precedence over a match by idempotency key. If the outcome depends on another
-// open transaction, ended is a channel that is closed when that transaction ends.
-func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	ids := identities(key)
-	for _, c := range m.changes {
-		if c.then != nil && c.conn != conn && c.identity() == ids[0] { // an uncommitted erasure locks the message
-			return nil, inbox.InFlight, c.ended, nil
-		}
-	}
-	var tells *memoryRow // the row that determines the outcome
-	for _, id := range ids {
-		there, taken := m.rows[id]
-		if !taken {
-			continue
-		}
-		if _, expired := there.leased(); expired && there.owner == nil {
-			m.remove(there)
-			continue
-		}
-		if row == nil {
-			row, tells = there, there
-		} else if row.lease != nil && (there.owner == nil || there.owner == conn) {
-			// The message ID matched a row whose handler is still running under a lease and may
-			// fail. The row with the same idempotency key decides the outcome instead.
-			tells = there
-		}
-	}
-	switch {
-	case row == nil:
-	case tells.owner != nil && tells.owner != conn:
-		return row, inbox.InFlight, tells.ended, nil
-	case tells.owner == nil && tells.lease != nil:
-		return row, inbox.InFlight, nil, nil
-	default:
-		return row, inbox.Duplicate, nil, nil
-	}
-	row = &memoryRow{key: key, ids: ids, at: time.Now(), owner: conn, ended: make(chan struct{})}
-	err = m.work.AfterEnd(ctx, func(committed bool) { m.end(row, committed) })
-	if err != nil {
-		return nil, inbox.InFlight, nil, errors.Join(errors.New("inboxstore: the memory store needs a transaction that the unit of work started, not a joined transaction"), err)
-	}
-	for _, id := range ids {
-		m.rows[id] = row
-	}
-	return row, inbox.Fresh, nil, nil
-}
-
-func (m *Memory) end(row *memoryRow, committed bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	row.owner = nil
-	if !committed {
-		m.remove(row)
-	}
-	close(row.ended)
-	m.applyChanges()
-}
-
 func identities(key inbox.Key) []identity {
 	ids := []identity{{key.Consumer, "id", "", key.MessageID}}
 	if key.IdempotencyKey != "" {
@@ -249,18 +134,12 @@ func identities(key inbox.Key) []identity {
 	return ids
 }
 
-// Complete does nothing, like [Store.Complete].
-func (m *Memory) Complete(context.Context, inbox.Key) error { return nil }
+func (m *Memory) lifecycle() lifecycle { return m }
 
-// Abandon behaves like [Store.Abandon].
-func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
-	if err := m.made(); err != nil {
-		return false, err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	row, found := m.rows[identities(key)[0]]
-	return !found || row.unhandled() || row.lease != nil, nil
+// Observe is like [Store.Observe], but covers only the names that the consumers function returns
+// and the paused consumers.
+func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
+	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
 }
 
 // Purge is like [Store.Purge], but never deletes the originals of edited messages.
@@ -326,4 +205,45 @@ func (m *Memory) neededKeys() map[inbox.Key]bool {
 		need(id, r.key)
 	}
 	return needed
+}
+
+// neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge
+// must keep, because their message is stored and can die again. It adds the results of
+// [record.protectedKeys]. The caller holds the lock.
+func (m *Memory) neededDeadHooks() map[identity]bool {
+	needed := map[identity]bool{}
+	need := func(key inbox.Key) {
+		key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
+		for _, id := range identities(key) {
+			needed[id] = true
+		}
+	}
+	stored := func(r *record) {
+		need(r.key)
+		for _, key := range r.protectedKeys() {
+			needed[identities(key)[0]] = true
+		}
+	}
+	for _, d := range m.dead {
+		stored(&d.record)
+	}
+	for _, r := range m.retries {
+		stored(&r.record)
+	}
+	for _, row := range m.rows {
+		if row.unhandled() {
+			need(row.key)
+		}
+	}
+	return needed
+}
+
+// expire removes the content of a finished message after Retention.Stored. Like a stripped row, a
+// canceled or erased message keeps its mark.
+func (r *memoryRow) expire() {
+	if a := r.accepted; a.canceled || a.erased {
+		a.envelope, a.stripped = erasedEnvelope(a.envelope), true
+		return
+	}
+	r.accepted = nil
 }

@@ -13,93 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fail behaves like [Store.Fail].
-func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
-	return m.fail(ctx, f, optionsOf(ctx))
-}
-
-func (m *Memory) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
-	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
-	if err := errors.Join(key.Validate(), m.made()); err != nil {
-		return 0, err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	id := identities(key)[0]
-	if row := m.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
-		return 0, inbox.ErrInFlight // see Store.requireUnerased
-	}
-	known := m.failures[id]
-	if known == nil {
-		known = &Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}
-		m.failures[id] = known
-	}
-	grace := opts.Grace
-	if opts.Earliest != nil {
-		grace = max(grace, opts.Earliest(known.Attempts))
-	}
-	if !f.Counted {
-		known.Attempts++
-	}
-	if time.Since(known.FirstFailedAt) < grace {
-		known.Attempts--
-	}
-	known.Attempts = max(1, known.Attempts)
-	known.Topic, known.LastError, known.LastFailedAt = f.Topic, inbox.Clean(f.Error, MaxErrorLength), time.Now()
-	if mayLeaveBacklog(ctx, f, opts) {
-		m.leaveBacklog(id)
-	}
-	return known.Attempts, nil
-}
-
-// Uncount behaves like [Store.Uncount].
-func (m *Memory) Uncount(_ context.Context, consumer, messageID string) error {
-	if err := m.made(); err != nil {
-		return err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	id := identities(inbox.Key{Consumer: consumer, MessageID: messageID})[0]
-	if known := m.failures[id]; known != nil {
-		if known.Attempts--; known.Attempts == 0 {
-			delete(m.failures, id)
-		}
-	}
-	return nil
-}
-
-// Forget behaves like [Store.Forget].
-func (m *Memory) Forget(_ context.Context, consumer, messageID string) error {
-	if err := m.made(); err != nil {
-		return err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.failures, identities(inbox.Key{Consumer: consumer, MessageID: messageID})[0])
-	return nil
-}
-
-// Failing behaves like [Store.Failing].
-func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing, err error) {
-	if err := errors.Join(filter.prepare(), m.made()); err != nil {
-		return nil, err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for id, f := range m.failures {
-		if row := m.rows[id]; row != nil && row.processed() || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
-			continue
-		}
-		shown := *f
-		if f.FirstFailedAt.After(f.LastFailedAt) { // see Memory.extendGrace
-			shown.FirstFailedAt = f.LastFailedAt
-		}
-		found = append(found, shown)
-	}
-	slices.SortFunc(found, func(x, y Failing) int { return y.LastFailedAt.Compare(x.LastFailedAt) })
-	return found[:min(len(found), filter.Limit)], nil
-}
-
 func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
 	return (f.Consumer == "" || f.Consumer == consumer) && (f.Topic == "" || f.Topic == topic) &&
 		strings.Contains(text, f.Error) && (f.Group == "" || fingerprint.Matches(f.Group, text)) && time.Since(at) >= f.Age
@@ -210,4 +123,48 @@ func (m *Memory) operateDead(seqs []int64, operation func(memoryDead) (bool, err
 		}
 	}
 	return total, errors.Join(errs...)
+}
+
+// memoryOriginal is the saved original of an edited message.
+type memoryOriginal struct {
+	EditedRow
+	erased bool
+}
+
+// EditDead is like [Store.EditDead], but the saved original is never purged.
+func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
+	if err := errors.Join(validateEdit(ctx, m.ReadDead, seq, change), m.made()); err != nil {
+		return Changed{}, err
+	}
+	var before DeadRow
+	changed, err := m.operateDead([]int64{seq}, func(d memoryDead) (bool, error) {
+		before = d.row()
+		d.edit(change)
+		return m.replay(ctx, d)
+	})
+	if changed.Changed == 0 {
+		return changed, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lastSeq++
+	before.Seq, before.DiedAt = m.lastSeq, time.Now()
+	m.edited = append(m.edited, memoryOriginal{EditedRow: EditedRow{before, change.By}})
+	return changed, err
+}
+
+// ReadEdited behaves like [Store.ReadEdited].
+func (m *Memory) ReadEdited(_ context.Context, seq int64) (EditedRow, error) {
+	if err := m.made(); err != nil {
+		return EditedRow{}, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, row := range m.edited {
+		if row.Seq == seq {
+			row.Envelope = copyOf(row.Envelope)
+			return row.EditedRow, nil
+		}
+	}
+	return EditedRow{}, ErrNoRow
 }

@@ -103,48 +103,6 @@ func (m *Memory) enqueue(r *record) *memoryRetry {
 	return m.retries[id]
 }
 
-// Behind behaves like [Store.Behind].
-func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
-	if err := m.made(); err != nil || heldBy(ctx, p.Key) != nil {
-		return false, false, err
-	}
-	opts := optionsOf(ctx)
-	how, id := opts.Queueing, identities(p.Key)[0]
-	if how.Blocked != nil {
-		*how.Blocked = func(context.Context) bool {
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			return m.head(p) != ""
-		}
-	}
-	defer wakeConsumer(m, p.Key.Consumer)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mergeKeys(&p, opts.Details)
-	known, r := m.retryingOrDead(id), newRecord(p, opts)
-	verdict, taken := r.compare(known)
-	switch head, row := m.head(p), m.rows[id]; {
-	case known != nil && (how.KeepStored || how.KeepIdentical && r.isUnchanged(known)):
-		return true, false, nil
-	case head != "" && how.Check && !r.isUnchanged(known):
-		return false, false, delivery.ErrBlocked
-	case head == "" && !how.Force, row != nil && row.processed():
-		return false, false, nil
-	case row.taken():
-		return true, false, nil
-	case how.Refuse:
-		return false, false, delivery.ErrBlocked
-	case taken != nil:
-		return false, false, taken
-	case head == p.Key.MessageID && !how.KeepFirst && !how.Force && yieldsToRedelivery(known):
-		return false, true, nil
-	case verdict != ident.Keep:
-		r.inheritKey(known)
-		m.enqueue(r)
-	}
-	return true, false, nil
-}
-
 // requireOwnRow returns [delivery.ErrIDTaken] if a failed delivery from a broker needs a separate row.
 func (m *Memory) requireOwnRow(held *claim, failed *record) error {
 	if err := m.made(); err != nil || held != nil || failed.direct {
@@ -190,48 +148,6 @@ func (m *Memory) retryingOrDead(id identity) *record {
 	return nil
 }
 
-// acceptedHead is what [Memory.head] returns instead of an ID if the first unprocessed message of
-// an ordering key was stored by Accept. It is not a valid message ID.
-const acceptedHead = "\x00"
-
-// head returns the ID of the first unprocessed message with the ordering key of p, like
-// [Store.head]. The caller holds the lock.
-func (m *Memory) head(p inbox.Postponed) string {
-	if p.OrderingKey == "" {
-		return ""
-	}
-	accepted, hasAccepted := m.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
-	hasAccepted = hasAccepted && !m.isScheduledAfter(p.Key.Consumer, accepted, time.Now())
-	for _, r := range m.retriesOf(p.Key.Consumer) {
-		id := identities(r.key)[0]
-		switch row := m.rows[id]; {
-		case r.orderingKey != p.OrderingKey:
-		case row != nil && row.processed():
-			delete(m.retries, id)
-		case hasAccepted && accepted <= r.after:
-			return acceptedHead
-		default:
-			return r.key.MessageID
-		}
-	}
-	if hasAccepted {
-		return acceptedHead
-	}
-	return ""
-}
-
-// Retire behaves like [Store.Retire].
-func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
-	if err := m.made(); err != nil {
-		return err
-	}
-	m.mu.Lock()
-	delete(m.retries, identities(key)[0])
-	m.mu.Unlock()
-	wakeConsumer(m, key.Consumer)
-	return nil
-}
-
 // markDead stores a dead message and resets its failure count. The caller holds the lock.
 func (m *Memory) markDead(r *record, e outboxstore.Envelope) {
 	id, dead := identities(r.key)[0], &memoryDead{record: *r, details: e, diedAt: time.Now()}
@@ -273,4 +189,105 @@ func (m *Memory) replay(ctx context.Context, d memoryDead) (requeued bool, err e
 		return err
 	})
 	return requeued, err
+}
+
+// Bury behaves like [Store.Bury].
+func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
+	opts := optionsOf(ctx)
+	failed := newDeadRecord(d, opts)
+	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
+		return err
+	}
+	held := heldBy(ctx, failed.key)
+	if held != nil && !sameRows(held.store, m) {
+		return errors.Join(held.store.lifecycle().Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
+	}
+	hook, reserve, bury := newDeadHook(delivery.DeadHookIn(ctx), d, failed, opts), m.reserveUnhandled, m.buryUnhandled
+	if held != nil && !held.retry {
+		reserve, bury = m.reserveAccepted, m.buryAccepted
+	}
+	var buryErr error
+	err := m.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
+		if err := reserve(ctx, held, failed); err != nil {
+			return err
+		}
+		if err := m.requireOwnRow(held, failed); err != nil {
+			return err
+		}
+		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
+			if seen, err := m.Seen(ctx, inbox.Key{Consumer: d.Consumer, MessageID: id}); err != nil || seen {
+				return cmp.Or(err, delivery.ErrDuplicate)
+			}
+		}
+		// Marking a message as dead cannot be rolled back here, so it follows the commit. Callbacks
+		// run in reverse order: this one runs after those of the hook, and before the reservation ends.
+		if err := uow.AfterCommit(ctx, func() { buryErr = bury(uow.Detach(ctx), held, failed) }); err != nil {
+			return err
+		}
+		return hook.run(ctx, m.TryBegin)
+	})
+	if err != nil {
+		return hook.blame(err)
+	}
+	if buryErr == nil {
+		buried(m, held, failed)
+		return hook.handling.Finish(ctx)
+	}
+	return buryErr
+}
+
+// reserveAccepted checks that held is still the lease of a message that Accept stored, and extends
+// that lease beyond the dead hook's timeout.
+func (m *Memory) reserveAccepted(ctx context.Context, held *claim, _ *record) error {
+	if n, err := m.queue(held.key.Consumer).Renew(ctx, []outboxstore.Lease{held.lease}, time.Minute); n == 0 {
+		return errors.Join(inbox.ErrInFlight, err)
+	}
+	return nil
+}
+
+// buryAccepted marks a message that Accept stored as dead, if held is still its lease.
+func (m *Memory) buryAccepted(ctx context.Context, held *claim, r *record) error {
+	return m.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
+		delete(m.dead, identities(held.key)[0])
+		r.key, r.message, r.origin = held.key, e.Message, rowformat.Origin{}
+		m.markDead(r, e)
+	})
+}
+
+// reserveUnhandled inserts an inbox row for the message, which buryUnhandled removes again. It
+// returns an error if the message is processed, accepted or being handled.
+func (m *Memory) reserveUnhandled(ctx context.Context, held *claim, r *record) error {
+	if err := unlessFresh(m.TryBegin(ctx, r.confirmedKey())); err != nil || held == nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if retry := m.retries[identities(held.key)[0]]; retry == nil || retry.receipt != held.lease.Receipt {
+		return inbox.ErrInFlight
+	}
+	return nil
+}
+
+// buryUnhandled marks a message that reserveUnhandled has reserved as dead.
+func (m *Memory) buryUnhandled(_ context.Context, held *claim, r *record) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.remove(m.rowOf(r.confirmedKey()))
+	if r.movedFrom != "" {
+		id := identities(inbox.Key{Consumer: r.key.Consumer, MessageID: r.movedFrom})[0]
+		if m.retryingOrDead(id) == nil {
+			return inbox.ErrInFlight
+		}
+		delete(m.retries, id)
+		delete(m.dead, id)
+	}
+	if held != nil || r.origin.Broker {
+		retry, err := m.failRetry(held, r)
+		if err != nil {
+			return err
+		}
+		r = &retry.record
+	}
+	m.markDead(r, r.envelope())
+	return nil
 }

@@ -1,43 +1,20 @@
-// Package inboxstore implements the inbox of an idempotent consumer. The inbox records which
-// messages each consumer has processed, so that duplicates are skipped. It also stores accepted
-// messages, delayed retries and dead letters.
-//
-// Create a store on a unit of work and pass it to the router:
-//
-//	inbox := inboxstore.New(work)
-//
-// [Store] keeps the inbox in the database of the unit of work. [Memory] keeps it in memory, for
-// unit tests. [Disabled] turns deduplication off.
-//
-// # Deduplication
-//
-// [Store.TryBegin] inserts an inbox row for a delivery, or reports that the message is a duplicate.
-// The row is written in the handler's transaction, so it commits or rolls back together with the
-// handler's writes. The router and the middlewares call TryBegin for you.
-//
-// # Durable inbox
-//
-// [Store.Accept], [Webhook] and [NewPublisher] store messages so that they can be handled later. A
-// [Subscriber] delivers these accepted messages.
-//
-// # Retries and dead letters
-//
-// The store counts the failed deliveries of each message. A failed message is either retried or
-// marked as dead. Operators can list, replay, edit and discard dead messages; see [Store.ListDead]
-// and [Store.ReplayDead]. [Store.Find] reports the state of one message, and [Store.Purge] deletes
-// old rows.
 package inboxstore
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
@@ -200,6 +177,15 @@ func (s *Store) row(ctx context.Context, name string, args []any, dest ...any) (
 	return sqlrows.First(rows, dest...)
 }
 
+// each runs a statement and calls fn for every row.
+func (s *Store) each(ctx context.Context, name string, args []any, fn func(sqlrows.Scan) error) error {
+	rows, err := s.query(ctx, name, args)
+	if err != nil {
+		return err
+	}
+	return sqlrows.Each(rows, fn)
+}
+
 // exec runs a statement that returns no rows.
 func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {
 	conn, err := s.conn(ctx)
@@ -240,3 +226,49 @@ func nullable(text string) any {
 }
 
 func lockBound(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
+
+// files lists the SQL files that the store loads from a dialect.
+var files = []string{
+	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
+	"lifecycle.sql", "poll.sql",
+}
+
+// load merges the statements of a dialect's files into one set. It returns all problems joined in
+// one error.
+func load(d dialect.Dialect) (dialect.Queries, error) {
+	all := dialect.Queries{}
+	var errs []error
+	for _, file := range files {
+		queries, err := d.Load(file)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("inboxstore: %w", err))
+		}
+		maps.Copy(all, queries)
+	}
+	return all, errors.Join(errs...)
+}
+
+// optionalFeatures holds the features that need the tables of migration 3.
+type optionalFeatures struct {
+	history *activity.History
+	states  *msgstate.Reader
+
+	pauses  *pauses.Table
+	cancel  *optional.Feature
+	erase   *optional.Feature
+	grace   *optional.Feature
+	sweeper *optional.Sweeper
+}
+
+func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
+	return optionalFeatures{
+		history: activity.NewHistory(work, optional.Inbox),
+		states:  msgstate.NewReader(work, optional.Inbox),
+
+		pauses:  pauses.NewTable(work, optional.Inbox),
+		cancel:  optional.New(work, "inbox_cancel.sql"),
+		erase:   optional.New(work, "inbox_erase.sql"),
+		grace:   optional.New(work, "failures.sql"),
+		sweeper: new(optional.Sweeper),
+	}
+}

@@ -3,12 +3,17 @@ package inboxstore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"time"
 
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // maxObserved limits the number of observed consumers that have no handler in this process. Their
@@ -40,12 +45,6 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 		others := slices.DeleteFunc(stored, func(name string) bool { return slices.Contains(own, name) })
 		return slices.Concat(own, others[:min(len(others), maxObserved)]), err
 	}, s)
-}
-
-// Observe is like [Store.Observe], but covers only the names that the consumers function returns
-// and the paused consumers.
-func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
-	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
 }
 
 // named returns the result of consumers, or nil if that function is nil. A program that has no
@@ -88,4 +87,74 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 		}
 		return depths, nil
 	})
+}
+
+// recordActivityUntil records this process's activity counts until *stop is called.
+func (s *Store) recordActivityUntil(stop *func()) { activity.Accompany(s.UnitOfWork(), stop) }
+
+// Backlog counts the unprocessed stored messages of one consumer and topic. A count of
+// [outboxstore.StatsLimit] or more means at least that many.
+type Backlog struct {
+	Consumer string
+	// Topic is set for messages that came from a broker, which are retried or replayed under that
+	// topic. It is empty for messages that any handler of the consumer can receive.
+	Topic string
+	// Pending counts the messages that are pending, scheduled, running or retrying.
+	Pending int64
+	// Dead counts dead messages.
+	Dead int64
+	// Stalled is how long the consumer's most overdue message has been due, across all topics. It
+	// is 0 while any stored message of the consumer is running.
+	Stalled time.Duration
+}
+
+// Backlog counts the unprocessed stored messages of all consumers, by consumer and topic. Use it to
+// find messages that no handler receives.
+func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
+	consumers, err := s.StoredConsumers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, consumer := range consumers {
+		backlog, err := s.backlogOf(ctx, consumer)
+		if err != nil {
+			return nil, fmt.Errorf("inboxstore: backlog: %w", err)
+		}
+		all = append(all, backlog...)
+	}
+	return all, nil
+}
+
+func (s *Store) backlogOf(ctx context.Context, consumer string) (byTopic []Backlog, err error) {
+	rest, leased := Backlog{Consumer: consumer}, false
+	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
+		stats, err := s.stats(ctx, queue)
+		if err != nil {
+			return nil, err
+		}
+		rest.Pending += stats.Pending + stats.Leased
+		rest.Dead += stats.Dead
+		rest.Stalled, leased = max(rest.Stalled, stats.OldestAge), leased || stats.Leased > 0
+	}
+	if leased {
+		rest.Stalled = 0
+	}
+	if rest.Pending+rest.Dead > 0 && s.hasLifecycle() {
+		err = s.read(ctx, func(ctx context.Context) error {
+			byTopic = nil
+			return s.each(ctx, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan func(...any) error) error {
+				b := rest
+				err := scan(&b.Topic, &b.Pending, &b.Dead)
+				byTopic = append(byTopic, b)
+				return err
+			})
+		})
+	}
+	for _, b := range byTopic {
+		rest.Pending, rest.Dead = max(0, rest.Pending-b.Pending), max(0, rest.Dead-b.Dead)
+	}
+	if rest.Pending+rest.Dead > 0 {
+		byTopic = append(byTopic, rest)
+	}
+	return byTopic, err
 }

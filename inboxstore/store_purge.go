@@ -3,10 +3,15 @@ package inboxstore
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -206,4 +211,156 @@ func (s *Store) deleteRelated(ctx context.Context, list string) (err error) {
 		return err
 	}
 	return s.second(ctx, "purge_rest_failures", list)
+}
+
+// The mark of a canceled or erased message must last as long as its inbox row, and needs the stored
+// row. After Retention.Stored, that row is therefore stripped instead of deleted: it loses its
+// content, and its finish time becomes the Unix epoch. Later purges start after that time, so they
+// do not read the stripped rows again. Earlier releases simply delete them.
+
+// isStripped reports whether the row remains only for its mark.
+func (f fact) isStripped() bool { return f.state == recordProcessed && f.finished.Unix() <= 0 }
+
+// purgeStored deletes or strips a chunk of expired rows of processed messages, and returns their
+// number. Without access to the marks, it deletes all of them.
+func (s *Store) purgeStored(ctx context.Context, c *purge.Chunk) (n int64, err error) {
+	err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		resumes := s.purgeSQL.Has("lock_stored")
+		if !resumes && !tx.Has("expired") || !tx.Has("strip") || !tx.Has("delete_expired") {
+			return errors.ErrUnsupported
+		}
+		var marked int64
+		seqs := map[string][]int64{}
+		add := func(row purge.Cursor) {
+			statement := "delete_expired"
+			if marked > 0 {
+				statement = "strip"
+			}
+			seqs[statement] = append(seqs[statement], row.Seq)
+		}
+		if resumes {
+			_, err = s.purgeSQL.Scan(ctx, c, "lock_stored", []any{c.From.Seq}, []any{&marked}, add)
+		} else {
+			err = tx.Each(ctx, "expired", []any{c.Age.Microseconds(), c.Limit}, func(rows uow.Rows) error {
+				var row purge.Cursor
+				err := rows.Scan(&row.Seq, &marked)
+				add(row)
+				return err
+			})
+		}
+		for statement, list := range seqs {
+			if n += int64(len(list)); err == nil {
+				_, err = tx.Exec(ctx, statement, seqList(list...))
+			}
+		}
+		return err
+	})
+	if errors.Is(err, errors.ErrUnsupported) {
+		return s.purgeFinished(ctx, c, recordProcessed)
+	}
+	return n, err
+}
+
+// purgeHistory deletes expired activity counts and attempt errors. It waits for the last call of a
+// series of purges, which is the call that has deleted fewer than limit rows.
+func (s *Store) purgeHistory(ctx context.Context, keep Retention, limit int, deleted int64) error {
+	if deleted >= int64(limit) {
+		return nil
+	}
+	if err := s.optional.history.Purge(ctx, keep.Dead, limit); err != nil {
+		return fmt.Errorf("inboxstore: purge history: %w", err)
+	}
+	return nil
+}
+
+// protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
+// together with them. A replay of r could otherwise repeat the handler or the dead hook.
+func (r *record) protectedKeys() (keys []inbox.Key) {
+	for _, id := range ident.Others(r.key.MessageID, r.origin) {
+		keys = append(keys, inbox.Key{Consumer: r.key.Consumer, MessageID: id}, inbox.Key{Consumer: rowformat.DeadHookConsumer(r.key.Consumer), MessageID: id})
+	}
+	return keys
+}
+
+// protection caches the protected keys during a series of purges, because finding them reads all
+// copies, or all dead and retrying rows if the database has no index of the copies.
+type protection struct {
+	mu    sync.Mutex
+	keys  map[inbox.Key]bool
+	until time.Time
+}
+
+// restoreProtected inserts those of the purged inbox rows again that are protected. last is true
+// for the last purge of a series.
+func (s *Store) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
+	p := &s.protection
+	p.mu.Lock()
+	keys, until := p.keys, p.until
+	p.keys = nil
+	p.mu.Unlock()
+	if len(purged) == 0 || !s.has("list_copies") {
+		return nil
+	}
+	if keys == nil || time.Now().After(until) {
+		stores, err := s.storesFor(ctx, purged)
+		if err != nil || !stores {
+			return err
+		}
+		if keys, err = s.readProtected(ctx); err != nil {
+			return err
+		}
+		until = time.Now().Add(time.Minute)
+	}
+	if !last {
+		p.mu.Lock()
+		p.keys, p.until = keys, until
+		p.mu.Unlock()
+	}
+	for _, key := range purged {
+		if !keys[key] {
+			continue
+		}
+		if _, _, err := s.begin(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storesFor reports whether the consumer of one of the keys has a stored message.
+func (s *Store) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
+	queues, err := s.consumers(ctx, "consumers")
+	stores := map[string]bool{}
+	for _, queue := range queues {
+		consumer := rowformat.Consumer(queue)
+		stores[consumer], stores[rowformat.DeadHookConsumer(consumer)] = true, true
+	}
+	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), err
+}
+
+func (s *Store) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
+	keys := map[inbox.Key]bool{}
+	read := func(scan func(...any) error) error {
+		var r record
+		var metadata string
+		if err := scan(&r.queue, &r.key.MessageID, &metadata); err != nil {
+			return err
+		}
+		r.key.Consumer = rowformat.Consumer(r.queue)
+		_, r.origin = rowformat.Parse(r.queue, r.key.MessageID, nil, metadata)
+		for _, key := range r.protectedKeys() {
+			keys[key] = true
+		}
+		return nil
+	}
+	indexed, err := s.planner.Indexed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if indexed && s.purgeSQL.Has("copies") {
+		if err := s.purgeSQL.Each(ctx, "copies", nil, read); !s.planner.Dropped(err) {
+			return keys, err
+		}
+	}
+	return keys, s.each(ctx, "list_copies", nil, read)
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 )
 
 // MaxBatch is the maximum number of keys that [Store.TryBeginBatch] accepts.
@@ -218,53 +217,35 @@ func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 	return b.results
 }
 
-// each runs a statement and calls fn for every row.
-func (s *Store) each(ctx context.Context, name string, args []any, fn func(sqlrows.Scan) error) error {
-	rows, err := s.query(ctx, name, args)
-	if err != nil {
-		return err
-	}
-	return sqlrows.Each(rows, fn)
-}
+// sharedWait is the lock timeout for inserting the inbox rows of a transaction that several
+// messages share. The insert waits if a concurrent transaction is handling one of those messages.
+// The timeout is short because that wait delays all of them, whereas with a transaction per message
+// it would delay only one.
+const sharedWait = time.Second
 
-// TryBeginBatch is like [Store.TryBeginBatch], but does not wait for other deliveries. A message
-// that another transaction is handling is reported as [inbox.InFlight].
-func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
-	if err := m.Validate(); err != nil {
-		return nil, err
+// TryBeginShared is like [Store.TryBeginBatch] for a shared transaction, in which the handlers of
+// the messages run one after another.
+//
+// All inbox rows are inserted before the first handler runs. If a handler committed the
+// transaction, the remaining messages would wrongly count as processed. To prevent this, any commit
+// fails and rolls the transaction back until the returned end function is called. Call end after
+// the last handler, before committing.
+//
+// If the dialect cannot block commits in this way, TryBeginShared writes nothing and returns
+// [errors.ErrUnsupported].
+func (s *Store) TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
+	if err := s.Validate(); err != nil {
+		return nil, nil, err
+	}
+	if !s.has("guard") || !s.has("unguard") { // guard without unguard would fail every commit
+		return nil, nil, errors.ErrUnsupported
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	return apart(ctx, m, keys, m.fenceBatch, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
-		return m.beginBatch(ctx, keys, opts)
-	})
-}
-
-func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
-	b, err := newKeyBatch(keys)
-	if err != nil {
-		return nil, err
+	if outcomes, err = apart(ctx, s, keys, s.fence, s.beginWithin(min(s.lockWait, sharedWait), opts)); err == nil {
+		_, err = s.exec(ctx, "guard")
 	}
-	conn, err := m.work.Conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, row := range b.rows {
-		there, outcome, _, err := m.stage(ctx, conn, keys[row.slot])
-		if err != nil {
-			return nil, err
-		}
-		if outcome == inbox.Fresh && m.unstageStale(ctx, there, opts) {
-			outcome = inbox.InFlight
-		}
-		if b.results[row.slot] = outcome; outcome == inbox.Duplicate {
-			b.firsts[row.slot] = m.first(there)
-		}
-	}
-	return b.outcomes(ctx), nil
-}
-
-// TryBeginBatch validates the keys and returns [inbox.Fresh] for each of them.
-func (Disabled) TryBeginBatch(_ context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
-	_, err := newKeyBatch(keys)
-	return make([]inbox.Outcome, len(keys)), err // the zero value is Fresh
+	return outcomes, func(ctx context.Context) error {
+		_, err := s.exec(ctx, "unguard")
+		return err
+	}, err
 }

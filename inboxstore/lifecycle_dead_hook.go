@@ -137,34 +137,3 @@ func (s *Store) deadHookCommitted(ctx context.Context, key inbox.Key) bool {
 	missing, err := s.Abandon(ctx, key)
 	return err == nil && !missing
 }
-
-// neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge
-// must keep, because their message is stored and can die again. It adds the results of
-// [record.protectedKeys]. The caller holds the lock.
-func (m *Memory) neededDeadHooks() map[identity]bool {
-	needed := map[identity]bool{}
-	need := func(key inbox.Key) {
-		key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
-		for _, id := range identities(key) {
-			needed[id] = true
-		}
-	}
-	stored := func(r *record) {
-		need(r.key)
-		for _, key := range r.protectedKeys() {
-			needed[identities(key)[0]] = true
-		}
-	}
-	for _, d := range m.dead {
-		stored(&d.record)
-	}
-	for _, r := range m.retries {
-		stored(&r.record)
-	}
-	for _, row := range m.rows {
-		if row.unhandled() {
-			need(row.key)
-		}
-	}
-	return needed
-}

@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 )
 
 // States of an inbox row, as stored in inbox_messages.
@@ -164,4 +165,98 @@ func deref(s *string) string {
 		return ""
 	}
 	return *s
+}
+
+// Seen reports whether the consumer has already processed or accepted a message. It is a fast path
+// for deliveries that are likely to be duplicates: it uses no transaction and waits for no lock, so
+// it needs one round trip where [Store.TryBegin] needs three.
+//
+// True means that the delivery can be skipped. False is inconclusive, because the message may be
+// running, dead or new; call TryBegin to decide. Seen always returns false if the driver does not
+// implement uow.Looker.
+func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+	if err := key.Validate(); err != nil {
+		return false, err
+	}
+	if s.Validate() != nil || key.Claim != nil {
+		return false, s.Validate() // a claimed message has an inbox row but is not processed yet
+	}
+	state, id, err := s.look(ctx, key)
+	if s.work.Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover
+		state, id, err = s.look(ctx, key)
+	}
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return false, nil
+	case err != nil:
+		return false, fmt.Errorf("inboxstore: check for a duplicate: %w", err)
+	}
+	if handled(state) {
+		inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})
+	}
+	return handled(state), nil
+}
+
+func (s *Store) look(ctx context.Context, key inbox.Key) (state, id string, err error) {
+	statement, dest := s.variant(key, "find_first", "find_first_keyless"), []any{&state, &id}
+	if !s.has(statement) {
+		statement, dest = "find", dest[:1]
+	}
+	rows, err := s.work.Look(ctx, s.sql[statement], lookup(key)...)
+	if err == nil {
+		_, err = sqlrows.First(rows, dest...)
+	}
+	return state, id, err
+}
+
+// A delayed retry is stale if its row was deleted from the retry queue after a subscriber leased
+// it. For example, a redelivery from the broker processes the message, and Purge then deletes both
+// the inbox row and the retry's row. Without the inbox row, the retry would look like a new message
+// and be processed twice. TryBegin therefore returns inbox.InFlight for a stale retry, and the
+// handler does not run.
+
+// retryClaim returns the subscriber's lease on the message if store is delivering it from the retry
+// queue, and nil otherwise.
+func retryClaim(ctx context.Context, store acceptor, key inbox.Key, opts delivery.BeginOptions) *claim {
+	if key.Claim == nil {
+		key.Claim = opts.Claims[key.MessageID]
+	}
+	held := heldBy(ctx, key)
+	if held == nil || !held.retry || !sameRows(held.store, store) {
+		return nil
+	}
+	return held
+}
+
+// isAcked reports whether the delivery has been acked. An ack deletes the row of a delayed retry,
+// and a middleware may ack before the handler runs. In that case the missing row does not mean that
+// the message was processed, so the handler must still run.
+func (c *claim) isAcked() bool {
+	select {
+	case <-c.acked:
+		return true
+	default:
+		return false
+	}
+}
+
+// unstageStale reports whether key belongs to a delayed retry whose row was deleted from the retry
+// queue during the delivery. Such a message may already be processed, so unstageStale also deletes
+// the inbox row that the caller has just inserted. Call it after that insert: an earlier check
+// could miss a Purge that runs just before the insert.
+func (s *Store) unstageStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
+	held := retryClaim(ctx, s, key, opts)
+	if held == nil || !s.has("retry_exists") {
+		return false, nil
+	}
+	var one int
+	found, err := s.row(ctx, "retry_exists", []any{key.Consumer, key.MessageID, held.lease.Seq}, &one)
+	if err != nil || found || held.isAcked() {
+		return false, err
+	}
+	err = s.planner.Borrowed(func(ctx context.Context) error {
+		_, err := s.exec(ctx, "unstage", key.Consumer, key.MessageID)
+		return err
+	})(ctx)
+	return true, err
 }

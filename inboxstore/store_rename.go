@@ -134,16 +134,3 @@ func (s *Store) appendRenamed(ctx context.Context, consumer, former string, enve
 	}
 	return results, err
 }
-
-// NameConsumer copies a pause like [Store.NameConsumer]. It always returns false, because Memory does
-// not track the rows of former names, which do not outlive the process.
-func (m *Memory) NameConsumer(_ context.Context, consumer, former string) (bool, error) {
-	if m != nil {
-		m.pauses.Rename(former, consumer)
-	}
-	return false, nil
-}
-
-// SeenFormerly always returns false, because Memory does not track the rows of former names. See
-// [Store.SeenFormerly].
-func (m *Memory) SeenFormerly(context.Context, inbox.Key, string) (bool, error) { return false, nil }

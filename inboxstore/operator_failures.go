@@ -5,12 +5,77 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
+
+// Failing describes a retrying message: it has failed deliveries and is neither processed nor dead.
+type Failing struct {
+	Consumer, MessageID, Topic string
+	// Attempts is the number of failed deliveries.
+	Attempts int
+	// LastError is the error of the last failed delivery.
+	LastError string
+	// FirstFailedAt and LastFailedAt are the times of the first and last failure, by the database's
+	// clock. The end of a pause moves FirstFailedAt forward by the length of the pause, at most to
+	// LastFailedAt.
+	FirstFailedAt, LastFailedAt time.Time
+}
+
+// Failing lists retrying messages, most recent failure first. Unlike [Store.ListWaiting], it
+// includes messages that are retried through the broker's redelivery. [DeadFilter.After] is
+// ignored.
+func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
+	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
+		return nil, err
+	}
+	err = s.read(ctx, func(ctx context.Context) error {
+		found = nil
+		part, limit := filter.Error, filter.Limit
+		if filter.Group != "" {
+			part, limit = cmp.Or(part, fingerprint.Literal(filter.Group)), outboxstore.FailuresRead
+		}
+		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
+		return s.each(ctx, "failures", args, func(scan func(...any) error) error {
+			f, err := scanFailing(scan)
+			if len(found) < filter.Limit && (filter.Group == "" || fingerprint.Matches(filter.Group, f.LastError)) {
+				found = append(found, f)
+			}
+			return err
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("inboxstore: list failures: %w", err)
+	}
+	return found, nil
+}
+
+func scanFailing(scan func(...any) error) (f Failing, err error) {
+	var first, last int64
+	err = scan(&f.Consumer, &f.MessageID, &f.Topic, &f.Attempts, &f.LastError, &first, &last)
+	f.FirstFailedAt, f.LastFailedAt = time.UnixMicro(min(first, last)).UTC(), time.UnixMicro(last).UTC()
+	return f, err
+}
+
+// Attempts returns the errors of a message's last 10 failed deliveries, newest first. They are kept
+// after the message is replayed, processed or discarded, until [Store.Purge] deletes them.
+//
+// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3 is not applied, or
+// if the database role cannot read its tables.
+func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inbox.Attempt, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	attempts, err := s.optional.history.Attempts(ctx, "consumer", consumer, messageID)
+	if err != nil {
+		return nil, fmt.Errorf("inboxstore: read attempts: %w", err)
+	}
+	return attempts, nil
+}
 
 // FailureGroups groups dead and retrying messages by consumer and by similar errors. To list,
 // replay or discard the messages of a group, use its consumer and [DeadFilter.Group].
@@ -63,28 +128,6 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 		return found, fmt.Errorf("inboxstore: failure groups: %w", err)
 	}
 	return found, nil
-}
-
-// FailureGroups is like [Store.FailureGroups], but groups at most [MaxPage] dead messages and
-// [MaxPage] retrying messages.
-func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Failures, error) {
-	filter.After, filter.Limit = 0, MaxPage
-	dead, err := m.ListDead(ctx, filter)
-	if err != nil {
-		return inbox.Failures{}, err
-	}
-	failing, err := m.Failing(ctx, filter)
-	var groups fingerprint.Groups
-	for _, d := range dead {
-		groups.Add(fingerprint.Failure{
-			Consumer: d.Consumer, Topic: d.Envelope.Topic, MessageID: d.Envelope.Message.UUID, Error: d.LastError, Seq: d.Seq, Dead: true,
-			First: d.DiedAt, Last: d.DiedAt,
-		})
-	}
-	for _, f := range failing {
-		groups.Add(fingerprint.Failure{Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Error: f.LastError, First: f.FirstFailedAt, Last: f.LastFailedAt})
-	}
-	return inbox.Failures{Groups: groups.All(), MoreDead: len(dead) == MaxPage, MoreFailing: len(failing) == MaxPage}, err
 }
 
 // inGroup returns one page of messages from list. If f.Group is set, it keeps only messages whose

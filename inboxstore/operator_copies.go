@@ -1,0 +1,292 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// copies holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
+type copies struct {
+	consumer, id    string
+	now             time.Time
+	ledger, failure *fact   // the inbox row and the failure count, or nil
+	stored          []*fact // the rows of both queues, and the originals of edits
+	all             facts   // the message's rows for all consumers
+	renames         renameTimes
+}
+
+func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
+	c := &copies{consumer: consumer, id: id, all: rows, renames: renames}
+	for i := range rows {
+		f := &rows[i]
+		switch c.now = f.Now; {
+		case f.Consumer != consumer:
+		case f.table == "taken":
+			c.ledger = f
+		case f.table == "failed":
+			c.failure = f
+		default:
+			c.stored = append(c.stored, f)
+		}
+	}
+	return c
+}
+
+// queued returns the rows of the main queue and the retry queue.
+func (c *copies) queued() []*fact {
+	return slices.DeleteFunc(slices.Clone(c.stored), func(f *fact) bool { return f.copied })
+}
+
+// current returns the queued row that represents the message, or nil. The other row, if there is
+// one, is redundant or left over from an earlier delivery.
+func (c *copies) current() (row *fact) {
+	for _, f := range c.queued() {
+		switch retry := rowformat.IsRetryQueue(f.queue); {
+		case !retry && (f.state == recordPending || f.state == recordLeased):
+			return f
+		case retry, row == nil:
+			row = f
+		}
+	}
+	return row
+}
+
+// state returns the state of the message, or "" if the consumer has no record of it.
+func (c *copies) state() inbox.State {
+	has := func(consumer string, state inbox.State) bool {
+		return slices.ContainsFunc(c.all.findings(consumer), func(f inbox.Finding) bool { return f.State == state })
+	}
+	for _, f := range c.all {
+		if f.table == "taken" && c.renames.isFormer(c.consumer, f) && has(f.Consumer, inbox.StateHandled) {
+			return inbox.StateHandled
+		}
+	}
+	states := []inbox.State{inbox.StateRunning, inbox.StateAccepted, inbox.StateWaiting, inbox.StateFailing, inbox.StateCanceled, inbox.StateHandled, inbox.StateDead}
+	if i := slices.IndexFunc(states, func(state inbox.State) bool { return has(c.consumer, state) }); i >= 0 {
+		return states[i]
+	}
+	return ""
+}
+
+// keys returns the keys under which a redelivery of the message in the locked row is deduplicated.
+func (c *copies) keys(row *fact) []inbox.Key {
+	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
+	inner := key
+	if inner.MessageID = cmp.Or(row.origin.InnerID, c.id); inner.MessageID != c.id {
+		key.IdempotencyKey = ""
+		return []inbox.Key{key, inner}
+	}
+	if row.origin.Broker && !row.origin.KeyConfirmed && !row.origin.KeyFromMessage {
+		key.IdempotencyKey = "" // an estimate could make another message a duplicate
+	}
+	return []inbox.Key{key}
+}
+
+// renamedAt returns the time at which the consumer was renamed, if one of the message's rows
+// precedes that time. Otherwise it returns the zero time.
+func (c *copies) renamedAt() (at time.Time) {
+	for successor, renamed := range c.renames {
+		former := func(f fact) bool { return f.Consumer == c.consumer && c.renames.isFormer(successor, f) }
+		if slices.ContainsFunc(c.all, former) && (at.IsZero() || renamed.Before(at)) {
+			at = renamed
+		}
+	}
+	return at
+}
+
+// recordTime returns the time for the inbox row of a canceled message. A renamed consumer honors
+// only those rows of its former name that precede the rename, so the new row must precede it too.
+func (c *copies) recordTime() time.Time {
+	if renamed := c.renamedAt(); !renamed.IsZero() {
+		return renamed.Add(-time.Microsecond)
+	}
+	return c.now
+}
+
+// renameTimes holds the time at which each renamed consumer first used its name.
+type renameTimes map[string]time.Time
+
+// isFormer reports whether consumer wrote the row f under its former name. The database does not
+// record that name, but it differs from the current name only by a service prefix. Rows written
+// after the rename belong to another service.
+func (r renameTimes) isFormer(consumer string, f fact) bool {
+	renamed, ok := r[consumer]
+	return ok && f.at.Before(renamed) && !rowformat.IsDeadHookConsumer(f.Consumer) &&
+		(strings.HasSuffix(consumer, "/"+f.Consumer) || strings.HasSuffix(f.Consumer, "/"+consumer))
+}
+
+// Cancel, Reschedule and Erase first read a message without locks, so that they wait for a running
+// handler only if they must. They then lock the rows, and start again if the rows have changed.
+// In this file, tx runs the statements of inbox_cancel.sql.
+
+var errUnstable = errors.New("other transactions keep changing the message; try again")
+
+// untilStable calls try again while it returns errUnstable.
+func untilStable(try func() error) (err error) {
+	const tries = 10
+	for range tries {
+		if err = try(); !errors.Is(err, errUnstable) {
+			break
+		}
+	}
+	return err
+}
+
+// readCopies reads a message's rows and their marks, without locks.
+func (s *Store) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*copies, error) {
+	if !s.has("find_message") || !s.hasLifecycle() {
+		return nil, fmt.Errorf("dialect %s needs find.sql, lifecycle.sql and retry.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	}
+	rows, err := s.facts(ctx, id)
+	if err == nil {
+		err = rows.readMarks(ctx, tx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	markers, err := s.facts(ctx, rowformat.RenameMarker)
+	renames := renameTimes{}
+	for _, marker := range markers {
+		renames[marker.Consumer] = marker.at
+	}
+	return rows.copiesOf(consumer, id, renames), err
+}
+
+// stateIfUnclaimed returns the state that the message has without the leases of the selected rows.
+func (c *copies) stateIfUnclaimed(selected func(fact) bool) inbox.State {
+	rows := slices.Clone(c.all)
+	for i, f := range rows {
+		if f.state == recordLeased && selected(f) {
+			rows[i].state = recordPending
+		}
+	}
+	return rows.copiesOf(c.consumer, c.id, c.renames).state()
+}
+
+// lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
+// delivery has started.
+func (s *Store) lockQueued(ctx context.Context, tx optional.Tx, c *copies) error {
+	for _, row := range c.queued() {
+		if row.state != recordLeased || !tx.Has("unclaim") {
+			continue
+		}
+		switch n, err := tx.Exec(ctx, "unclaim", row.Seq, rowformat.ClaimedSuffix); {
+		case err != nil:
+			return err
+		case n > 0:
+			row.state = recordPending
+		case c.state() == inbox.StateRunning: // otherwise the row is a redundant retry
+			return tooLateError(inbox.StateRunning)
+		}
+	}
+	return s.lockCopies(ctx, tx, c, c.queued())
+}
+
+// lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the
+// message has changed since c was read.
+func (s *Store) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows []*fact) error {
+	for _, row := range rows {
+		var metadata string
+		if found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata); err != nil || !found {
+			return cmp.Or(err, errUnstable)
+		}
+		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
+	}
+	again, err := s.facts(ctx, c.id)
+	if err != nil {
+		return err
+	}
+	same := func(a, b *fact) bool {
+		return a == b || a != nil && b != nil && a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
+	}
+	if now := again.copiesOf(c.consumer, c.id, nil); !same(c.ledger, now.ledger) || !slices.EqualFunc(c.stored, now.stored, same) {
+		return errUnstable
+	}
+	return nil
+}
+
+// withLockWait calls fn with the lock timeout set to wait. If fn fails, the
+// rollback restores the setting. A dialect without the statement uses the connection's timeout.
+func (s *Store) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
+	if !tx.Has("lock_wait") {
+		return fn()
+	}
+	var before string
+	if _, err := tx.Row(ctx, "lock_wait", []any{lockBound(wait)}, &before); err != nil {
+		return err
+	}
+	if err := fn(); err != nil {
+		return err
+	}
+	_, err := tx.Row(ctx, "lock_wait", []any{before}, new(string))
+	return err
+}
+
+// A canceled or erased row has the state 'processed'. Its mark, a row in inbox_stored_marks,
+// distinguishes it from a message that a handler has processed.
+const recordProcessed = "processed"
+
+// readMarks sets canceledAt and Erased in the marked rows.
+func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
+	seqs, bySeq := []int64{}, map[int64]*fact{}
+	for i, f := range rows {
+		if f.state == recordProcessed {
+			seqs, bySeq[f.Seq] = append(seqs, f.Seq), &rows[i]
+		}
+	}
+	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(marks uow.Rows) error {
+		var seq, erased int64
+		var canceled storage.Time
+		if err := marks.Scan(&seq, &canceled, &erased); err != nil {
+			return err
+		}
+		f := bySeq[seq]
+		f.canceledAt, f.Erased = canceled.UTC(), erased == 1 && f.LastError == ""
+		return nil
+	})
+}
+
+// readMarksIfAvailable is like readMarks, but does nothing if the store cannot read marks.
+func (s *Store) readMarksIfAvailable(ctx context.Context, rows facts) error {
+	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == recordProcessed }) {
+		return nil
+	}
+	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, rows.readMarks))
+}
+
+// hideErased corrects the Accept results for duplicates of erased messages, and of canceled
+// messages whose content is purged. The empty payload would otherwise be reported as a conflict.
+func (s *Store) hideErased(ctx context.Context, results []outboxstore.Result) error {
+	var rows facts
+	for _, r := range results {
+		if r.Conflict && len(r.Envelope.Message.Payload) == 0 {
+			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	err := s.readMarksIfAvailable(ctx, rows)
+	erased := map[int64]bool{}
+	for _, f := range rows {
+		erased[f.Seq] = erased[f.Seq] || f.Erased || !f.canceledAt.IsZero()
+	}
+	for i, r := range results {
+		if e := r.Envelope; erased[r.Seq] {
+			results[i] = identityOnly(inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
+		}
+	}
+	return err
+}

@@ -1,0 +1,301 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// erasePlan describes how an erasure changes one consumer's rows of one message. Store and Memory
+// share it, and a dry run reports its counts.
+type erasePlan struct {
+	rows    []*fact // the selected stored rows that are not yet erased
+	cancel  bool    // the message is unfinished or dead
+	failure bool    // the failure count is deleted
+	stored  bool    // the message has an inbox row or a stored row, selected or not
+	tenant  string  // the message's tenant, if known
+	counts  inbox.EraseResult
+
+	unverified bool // the message is not selected, but may be a copy of the tenant's outbox message
+}
+
+// planErasure returns the plan for c. attempts holds the number of recorded attempts per tenant.
+//
+// A row may lack its tenant, for example if the message failed before a middleware computed it.
+// Such a row is selected together with the message's other rows. Rows of another tenant are never
+// selected: two tenants can use one message ID, if the first message is dead.
+func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePlan) {
+	p.stored = c.ledger != nil || len(c.stored) > 0
+	named := slices.Concat([]*fact{c.ledger, c.current()}, c.stored) // the first tenant owns the ID
+	named = slices.DeleteFunc(named, func(f *fact) bool { return f == nil || f.Tenant == "" })
+	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, func(f *fact) bool { return f.Tenant == e.Tenant }) {
+		return p
+	}
+	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
+	if p.tenant = e.Tenant; len(named) > 0 {
+		p.tenant = named[0].Tenant
+	}
+	for _, row := range c.stored {
+		if selects(row.Tenant) && !row.Erased {
+			p.rows = append(p.rows, row)
+		}
+	}
+	current := c.current()
+	foreign := current != nil && !selects(current.Tenant) // canceling could hit another tenant's message
+	for tenant, n := range attempts {
+		if selects(tenant) {
+			p.counts.Errors += n
+		} else if len(named) == 0 {
+			foreign = true
+		}
+	}
+	if c.ledger != nil {
+		p.cancel = c.ledger.state != stateProcessed
+	} else {
+		p.cancel = c.failure != nil || current != nil && current.state != recordProcessed
+	}
+	p.cancel = p.cancel && selects(p.tenant) && !foreign
+	p.counts.Messages = len(p.rows)
+	if p.failure = c.failure != nil && selects(p.tenant); p.failure {
+		p.counts.Errors++
+	}
+	if p.cancel {
+		p.counts.Canceled = 1
+		if !slices.Contains(p.rows, current) { // only the broker has the message
+			p.counts.Messages++
+		}
+	}
+	return p
+}
+
+func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
+
+// eraseProgress sums the results of an erasure.
+type eraseProgress struct {
+	total  inbox.EraseResult
+	locked int // messages that another transaction locked for too long
+}
+
+func (p *eraseProgress) add(counts inbox.EraseResult) {
+	p.total.Messages += counts.Messages
+	p.total.Canceled += counts.Canceled
+	p.total.Errors += counts.Errors
+}
+
+func (p *eraseProgress) result(err error) (inbox.EraseResult, error) {
+	if err == nil && p.locked > 0 {
+		err = fmt.Errorf("running handlers or other transactions lock %d of the messages; repeat the erasure when they have finished: %w", p.locked, inbox.ErrInFlight)
+	}
+	if err != nil {
+		err = fmt.Errorf("inboxstore: erase: %w", err)
+	}
+	return p.total, err
+}
+
+// A handler can erase its own tenant. Erase cannot wait for that handler, and must not cancel its
+// message. The handler's own messages are therefore erased by the transaction that finishes them.
+
+// caller is the handler or dead hook that has called Erase.
+type caller struct {
+	*delivery.Handling
+	ctx context.Context // may carry a transaction
+	own []holder        // its messages that the erasure may select; empty if no handler is the caller
+}
+
+// callerOf returns the handler to which ctx belongs, if it uses work.
+func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller {
+	c := caller{Handling: delivery.HandlingIn(ctx), ctx: ctx}
+	if c.Work != work && (c.Mode == delivery.InLease || !optional.InTransaction(ctx, work)) {
+		return c
+	}
+	// The later handlers of a shared transaction must not start with an erased message, and the
+	// outbox's Erase could not see the output of the earlier ones.
+	if c.Mode == delivery.InShared && !e.DryRun {
+		c.RequireSeparate()
+	}
+	for _, key := range c.Keys() {
+		m := holder{key.Consumer, key.MessageID}
+		if (e.Consumer == "" || e.Consumer == m.consumer) && (e.MessageID == "" || e.MessageID == m.id) && !slices.Contains(c.own, m) {
+			c.own = append(c.own, m)
+		}
+	}
+	return c
+}
+
+// errYield ends a handler's erasure, so that its rollback releases its own message.
+var errYield = fmt.Errorf("another handler locks one of the messages; return this error, so that the erasure is retried: %w", inbox.ErrInFlight)
+
+// yieldsTo reports whether the caller stops if m stays locked. Handlers that erase the same tenant lock
+// each other's messages. All but the handler with the lowest ID stop, and they wait less than it does.
+func (c caller) yieldsTo(m holder) bool {
+	return c.Mode != delivery.InLease && len(c.own) > 0 && !slices.ContainsFunc(c.own, func(own holder) bool {
+		return cmp.Or(cmp.Compare(own.id, m.id), cmp.Compare(own.consumer, m.consumer)) < 0
+	})
+}
+
+// eraseOrYield erases a message to which the caller yields. It returns errYield if another transaction locks it.
+func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
+	const minWait = time.Millisecond // a lock timeout of zero means no limit
+	s := r.store
+	plan, err := r.eraseMessage(ctx, r.erasure, m, max(s.lockWait/2, minWait))
+	if r.isLocked(err) {
+		plan, err = r.eraseAsCaller(lockedMessage{m, plan}, minWait)
+	}
+	if r.isLocked(err) {
+		return errYield
+	}
+	return r.count(plan, err)
+}
+
+// afterSuccess returns the plan for a running message, as it will be when the message is processed.
+func (p erasePlan) afterSuccess() erasePlan {
+	p.cancel, p.counts.Canceled, p.counts.Messages = false, 0, len(p.rows)
+	return p
+}
+
+// ownMessage erases a message of the calling handler. ctx is the handler's context.
+func (r *eraser) ownMessage(ctx context.Context, m holder) error {
+	s, e := r.store, r.erasure
+	if r.caller.Mode != delivery.InLease {
+		return r.count(r.eraseMessage(ctx, e, m, s.lockWait))
+	}
+	erase := func(ctx context.Context) error {
+		_, err := r.eraseMessage(ctx, e, m, s.lockWait)
+		return err
+	}
+	if !e.DryRun && !r.caller.Defer(erase) { // the handler has returned in the meantime
+		return r.count(r.eraseMessage(optional.Apart(ctx, s.work), e, m, s.lockWait))
+	}
+	dry := e
+	dry.DryRun = true
+	plan, err := r.eraseMessage(optional.Apart(ctx, s.work), dry, m, s.lockWait)
+	return r.count(plan.afterSuccess(), err)
+}
+
+// applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
+func (s *Store) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *copies, plan erasePlan) error {
+	if plan.cancel || plan.failure {
+		// Create the failure count before deleting it. A handler that fails now must then wait for
+		// this transaction, and requireUnerased sees the erasure.
+		if _, err := s.row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
+			return err
+		}
+		if _, err := s.exec(ctx, "forget", c.consumer, c.id); err != nil {
+			return err
+		}
+	}
+	if err := s.lockCopies(ctx, tx.cancel, c, c.stored); err != nil {
+		return err
+	}
+	rows := plan.rows
+	if plan.cancel {
+		seq, err := s.cancelErased(ctx, tx, c, plan.tenant)
+		if err != nil {
+			return err
+		}
+		s.wakeAfterCommit(ctx, c.consumer)
+		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.copied })
+		rows = append(rows, &fact{state: recordProcessed, Finding: inbox.Finding{Seq: seq}})
+	}
+	for _, row := range rows {
+		if err := s.eraseRow(ctx, tx, row); err != nil {
+			return err
+		}
+	}
+	_, err := tx.erase.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
+	return err
+}
+
+func (s *Store) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
+	if row.state != recordProcessed { // a dead or retrying copy that another delivery has superseded
+		_, err := s.exec(ctx, "unpostpone", row.queue, row.MessageID)
+		return err
+	}
+	var editor any
+	if row.copied { // the line identifies the row as an original
+		editor = rowformat.EditorLine(row.By)
+	}
+	if _, err := tx.erase.Exec(ctx, "erase", row.Seq, editor); err != nil {
+		return err
+	}
+	_, err := tx.erase.Exec(ctx, "mark_erased", row.Seq)
+	return err
+}
+
+// cancelErased cancels an unfinished or dead message, even if it is running, and returns its row
+// number. A message that only its broker has gets an empty row, which carries the mark.
+func (s *Store) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant string) (seq int64, err error) {
+	row := cmp.Or(c.current(), &fact{})
+	if c.ledger == nil {
+		for _, key := range c.keys(row) {
+			key.Tenant = cmp.Or(key.Tenant, tenant)
+			// A dead message has freed its idempotency key. Another tenant's key has another scope.
+			if row.state == recordDead || row.Tenant != key.Tenant {
+				key.IdempotencyKey = ""
+			}
+			state, _, err := s.begin(ctx, key)
+			if err == nil && state != stateFresh && key.IdempotencyKey != "" { // another message has the key
+				key.IdempotencyKey = ""
+				state, _, err = s.begin(ctx, key)
+			}
+			if err != nil || state != stateFresh && key.MessageID == c.id {
+				return 0, cmp.Or(err, errUnstable)
+			}
+			if state == stateFresh && key.MessageID != c.id { // markCanceled sets the time of the other row
+				if _, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro()); err != nil {
+					return 0, err
+				}
+			}
+		}
+	}
+	if seq = row.Seq; seq == 0 {
+		if seq, err = s.insertEmpty(ctx, c, tenant); err != nil {
+			return 0, err
+		}
+	}
+	return seq, s.markCanceled(ctx, tx.cancel, c, seq)
+}
+
+func (s *Store) insertEmpty(ctx context.Context, c *copies, tenant string) (seq int64, err error) {
+	topic := cmp.Or(c.failure, &fact{}).Topic
+	if _, err := s.exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, "{}", "", 0, tenant, nil); err != nil {
+		return 0, err
+	}
+	seq, _, err = s.findRecord(ctx, c.consumer, c.id)
+	return seq, err
+}
+
+// requireUnerased returns [inbox.ErrInFlight] if a failed message was erased while its handler ran.
+// That rolls back the error text, which may contain the erased data, and ends the delivery's
+// retries. Call it after writing the failure count, which waits for a concurrent erasure.
+func (s *Store) requireUnerased(ctx context.Context, consumer, id string, opts callOptions) error {
+	if !mayBeErased(ctx, consumer, id, opts) {
+		return nil
+	}
+	if state, err := s.inboxState(ctx, consumer, id); err != nil || state != stateProcessed {
+		return err
+	}
+	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		c, err := s.readCopies(ctx, tx, consumer, id)
+		if err != nil || c.current() == nil || !c.current().Erased {
+			return err
+		}
+		return inbox.ErrInFlight
+	}))
+}
+
+// mayBeErased reports whether an erasure of the given ID applies to the failure that opts describes.
+// A provisional count has no error text to reject. An ID that a middleware changes can be shared
+// by other messages, whose failures must still be counted.
+func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) bool {
+	shared := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
+	return !opts.Provisional && !shared
+}

@@ -1,0 +1,112 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Pause is the argument of [Store.Pause]. The alias is for programs in which a variable named
+// inbox hides the package.
+type Pause = inbox.Pause
+
+// Pause pauses the consumer p.Name in every process that uses this database, until [Store.Resume]
+// is called. Within 5 seconds, its handlers stop starting. Running handlers finish, and no attempts
+// are counted. Pause reports false, and changes nothing, if the consumer is already paused.
+//
+// Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
+// the database lacks migration 3, or the role lacks privileges on its tables.
+func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
+	if err := checkPause(s.Validate(), p.Name); err != nil {
+		return false, err
+	}
+	if changed, err = s.optional.pauses.Pause(ctx, p); err != nil {
+		return false, fmt.Errorf("inboxstore: pause consumer: %w", err)
+	}
+	return changed, nil
+}
+
+// Resume ends the pause of a consumer, and reports whether it was paused. See [Store.Pause].
+func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err error) {
+	if err := checkPause(s.Validate(), consumer); err != nil {
+		return false, err
+	}
+	if changed, err = s.resume(ctx, consumer); err != nil {
+		return false, fmt.Errorf("inboxstore: resume consumer: %w", err)
+	}
+	return changed, nil
+}
+
+// Pauses returns the paused consumers, sorted by name. See [Store.Pause].
+func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	list, err := s.optional.pauses.Pauses(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("inboxstore: read pauses: %w", err)
+	}
+	return list, nil
+}
+
+// checkPause returns the store's error, if there is one, or else the error for an invalid name.
+func checkPause(storeErr error, consumer string) error {
+	if problem := rowformat.ConsumerProblem(consumer); storeErr == nil && problem != "" {
+		return fmt.Errorf("inboxstore: the consumer name %s; use the name from the handler's plan in the log", problem)
+	}
+	return storeErr
+}
+
+// A message's grace period is measured from its first failure; see [Store.isExcused]. The end of a
+// pause moves that time forward, so that the pause does not use up the period.
+
+// resume ends a pause and extends the grace periods of the consumer's messages, in one transaction.
+func (s *Store) resume(ctx context.Context, consumer string) (changed bool, err error) {
+	end := func(ctx context.Context) error {
+		list, err := s.optional.pauses.Pauses(ctx)
+		if err != nil {
+			return err
+		}
+		if changed, err = s.optional.pauses.Resume(ctx, consumer); err != nil || !changed {
+			return err
+		}
+		return s.extendGrace(ctx, list, consumer)
+	}
+	if _, noTx := s.work.Conn(ctx); noTx != nil {
+		err = s.own(ctx, end, uow.At(sql.LevelReadCommitted))
+	} else {
+		err = s.work.Do(ctx, end)
+	}
+	return changed && err == nil, err
+}
+
+func (s *Store) extendGrace(ctx context.Context, list []inbox.Pause, consumer string) error {
+	since, found := pausedSince(list, consumer)
+	if !found || !s.has("extend_grace") {
+		return nil
+	}
+	err := s.optional.grace.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		_, err := tx.Exec(ctx, "extend_grace", consumer, since.UnixMicro())
+		return err
+	})
+	if errors.Is(err, errors.ErrUnsupported) { // a role that may only pause must still be able to resume
+		return nil
+	}
+	return err
+}
+
+func pausedSince(list []inbox.Pause, consumer string) (since time.Time, found bool) {
+	i := slices.IndexFunc(list, func(p inbox.Pause) bool { return p.Name == consumer })
+	if i < 0 {
+		return since, false
+	}
+	return list[i].Since, true
+}
