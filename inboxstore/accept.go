@@ -182,7 +182,7 @@ type acceptor interface {
 // lifecycle holds the methods of Store and Memory that record what happens to a failed message. It
 // is a separate interface so that they do not become part of the public Acceptor interface.
 type lifecycle interface {
-	Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (int, time.Duration, error)
+	Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (int, time.Duration, error)
 	Bury(ctx context.Context, d inbox.Dead) error
 	Forget(ctx context.Context, consumer, messageID string) error
 	failureCount(ctx context.Context, key inbox.Key) (int, error)

@@ -39,7 +39,7 @@ import (
 // failure as [Store.Fail] does. It returns the number of failed deliveries and the delay until the
 // retry.
 //
-// The pause function returns the backoff for a given number of failed deliveries. If it returns 0,
+// The backoff function returns the delay for a given number of failed deliveries. If it returns 0,
 // the failure is counted but no retry is scheduled.
 //
 // After a retry is scheduled, the caller can ack the delivery: a [Subscriber] of the consumer
@@ -49,7 +49,7 @@ import (
 //
 // Postpone returns [inbox.ErrInFlight] if the delivery has lost its lease, and
 // [errors.ErrUnsupported] if the dialect has no retry.sql.
-func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
 	if err := s.Validate(); err != nil {
 		return 0, 0, err
 	}
@@ -61,7 +61,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 	}
 	held := heldBy(ctx, p.Key)
 	if held != nil && !sameRows(held.store, s) {
-		return held.store.lifecycle().Postpone(ctx, p, pause)
+		return held.store.lifecycle().Postpone(ctx, p, backoff)
 	}
 	opts := optionsOf(ctx)
 	r := newRecord(p, opts)
@@ -70,7 +70,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, pause func(atte
 			return err
 		}
 		r.fail(p.Error, attempts)
-		if wait = pause(attempts); wait <= 0 {
+		if wait = backoff(attempts); wait <= 0 {
 			if held == nil { // the count may belong to another message
 				known, err := s.readKnown(ctx, r)
 				if _, taken := r.compare(known); err != nil || taken != nil {
@@ -294,7 +294,7 @@ func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer 
 	if r.state != recordPending && r.state != recordLeased || !r.lastError.Valid && !rowformat.IsRetryQueue(r.queue) {
 		return "", inbox.ErrInFlight
 	}
-	r.lastError.String = cmp.Or(r.lastError.String, waitsBehind)
+	r.lastError.String = cmp.Or(r.lastError.String, blockedErrorText)
 	if err := s.markDead(ctx, r, text); err != nil {
 		return "", err
 	}
@@ -368,7 +368,7 @@ func (s *Store) replayAccepted(ctx context.Context, seqs ...int64) (consumers []
 		return nil, nil
 	}
 	list := seqList(seqs...)
-	if _, err := s.exec(ctx, "replay_ledger", list, lockBound(s.lockWait)); err != nil {
+	if _, err := s.exec(ctx, "replay_ledger", list, lockTimeout(s.lockWait)); err != nil {
 		return nil, err
 	}
 	if _, err := s.exec(ctx, "replay_failures", list); err != nil {

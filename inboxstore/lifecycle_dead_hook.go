@@ -113,7 +113,7 @@ func (s *Store) beginDeadHook(consumer string) func(context.Context, inbox.Key) 
 				return inbox.Duplicate, err
 			}
 		}
-		outcome, _, err := s.stage(ctx, key, delivery.BeginOptions{})
+		outcome, _, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
 		return outcome, err
 	}
 }

@@ -20,10 +20,10 @@ import (
 // The results tell the caller what to do:
 //   - kept is true: the inbox has stored the message and will deliver it in order. Ack the delivery
 //     without running the handler.
-//   - waits is true: the message is a redelivery, and its own delayed retry is first in line. Run
+//   - hasCopy is true: the message is a redelivery, and its own delayed retry is first in line. Run
 //     the handler, and call [Store.Retire] on success to delete that retry.
 //   - Both are false: run the handler.
-func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
+func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
 	if heldBy(ctx, p.Key) != nil || !s.has("postponed") {
 		return false, false, s.Validate()
 	}
@@ -47,7 +47,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	}
 	r := newRecord(p, opts)
 	err = s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-		kept, waits, err = s.block(ctx, r, how, text)
+		kept, hasCopy, err = s.block(ctx, r, how, text)
 		return err
 	})
 	if err != nil {
@@ -62,10 +62,10 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool
 	if now, known := s.peekHead(ctx, p); !known || now != head || how.Force {
 		wakeConsumer(s, p.Key.Consumer)
 	}
-	return kept, waits, nil
+	return kept, hasCopy, nil
 }
 
-func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, text textFunc) (kept, waits bool, err error) {
+func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, text textFunc) (kept, hasCopy bool, err error) {
 	if how.KeepStored {
 		if seq, _, err := s.findRetryingOrDead(ctx, r); err != nil || seq != 0 {
 			return err == nil, false, err
@@ -174,8 +174,8 @@ func (s *Store) findLane(ctx context.Context, p *inbox.Postponed, details delive
 	return head, err
 }
 
-// errBehind releases a claimed message that must wait for an earlier message; see errEnding.
-var errBehind = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
+// errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
+var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
 
 // laneFinder is the part of a *Store or a *Memory that merges ordering keys.
 type laneFinder interface {
@@ -195,7 +195,7 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 	case err != nil:
 		return outboxstore.Rejected(err)
 	case lane.Merged && head != held.key.MessageID:
-		return errBehind
+		return errNotFirst
 	}
 	return nil
 }

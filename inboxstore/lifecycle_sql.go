@@ -101,7 +101,7 @@ func (s *Store) fenced(ctx context.Context, statement string, args ...any) error
 // handled. To find out, it inserts the message's inbox row and deletes it again. If it returns nil,
 // concurrent deliveries of the message block until the transaction of ctx ends.
 func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
-	outcome, _, err := s.stage(ctx, r.confirmedKey(), delivery.BeginOptions{})
+	outcome, _, err := s.deduplicate(ctx, r.confirmedKey(), delivery.BeginOptions{})
 	if err = unlessFresh(outcome, err); err == nil {
 		_, err = s.exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
 	}
@@ -178,7 +178,7 @@ func (s *Store) giveUpByCopy(ctx context.Context, seq int64, text textFunc) (con
 	}
 	r.key.Consumer = rowformat.Consumer(r.queue)
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
-	r.fail(cmp.Or(cause, waitsBehind), r.attempts)
+	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
 	consumer, id := r.key.Consumer, r.key.MessageID
 	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
 		if _, err := s.exec(ctx, "unstage", consumer, id); err != nil {

@@ -105,7 +105,7 @@ func (m *Memory) UnitOfWork() *uow.UnitOfWork {
 // Validate returns an error if the store was not created by [NewMemory], or if its unit of work is
 // missing or invalid.
 func (m *Memory) Validate() error {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return err
 	}
 	if m.work == nil {
@@ -114,9 +114,9 @@ func (m *Memory) Validate() error {
 	return m.work.Validate()
 }
 
-// made returns an error if m was not created by NewMemory. Methods that use no transaction need
+// requireInit returns an error if m was not created by NewMemory. Methods that use no transaction need
 // only this check.
-func (m *Memory) made() error {
+func (m *Memory) requireInit() error {
 	if m == nil || m.rows == nil {
 		return errors.New("inboxstore: the store is nil; pass inboxstore.NewMemory(uow.NewMemory())")
 	}
@@ -144,7 +144,7 @@ func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []strin
 
 // Purge is like [Store.Purge], but never deletes the originals of edited messages.
 func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, error) {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return 0, err
 	}
 	m.mu.Lock()

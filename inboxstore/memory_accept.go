@@ -59,7 +59,7 @@ func (m *Memory) countRetrying(ctx context.Context, consumer string) (n int64, e
 }
 
 func (m *Memory) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return outboxstore.Stats{}, err
 	}
 	if rowformat.IsRetryQueue(consumer) {

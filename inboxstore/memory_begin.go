@@ -28,7 +28,7 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 		return outcome, nil
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	if outcome == inbox.Fresh && m.unstageStale(ctx, row, opts) {
+	if outcome == inbox.Fresh && m.discardStale(ctx, row, opts) {
 		return inbox.InFlight, nil
 	}
 	if err == nil && outcome == inbox.Duplicate {
@@ -50,16 +50,16 @@ var errLockWait = errors.New("inboxstore: timed out waiting for another transact
 // take inserts the inbox row for key, or returns the existing row that conflicts with it. If
 // another transaction locks that row, take waits up to lockWait for it to end.
 func (m *Memory) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
-	bound := time.NewTimer(m.lockWait)
-	defer bound.Stop()
+	timeout := time.NewTimer(m.lockWait)
+	defer timeout.Stop()
 	for {
-		row, outcome, ended, err := m.stage(ctx, conn, key)
+		row, outcome, ended, err := m.deduplicate(ctx, conn, key)
 		if err != nil || ended == nil {
 			return row, outcome, err
 		}
 		select {
 		case <-ended:
-		case <-bound.C:
+		case <-timeout.C:
 			return nil, inbox.InFlight, errLockWait
 		case <-ctx.Done():
 			return nil, inbox.InFlight, ctx.Err()
@@ -67,10 +67,10 @@ func (m *Memory) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memor
 	}
 }
 
-// stage inserts the inbox row for key, or returns the existing row that conflicts with it. A match
+// deduplicate inserts the inbox row for key, or returns the existing row that conflicts with it. A match
 // by message ID takes precedence over a match by idempotency key. If the outcome depends on another
 // open transaction, ended is a channel that is closed when that transaction ends.
-func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
+func (m *Memory) deduplicate(ctx context.Context, conn uow.Conn, key inbox.Key) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	ids := identities(key)
@@ -79,7 +79,7 @@ func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *
 			return nil, inbox.InFlight, c.ended, nil
 		}
 	}
-	var tells *memoryRow // the row that determines the outcome
+	var deciding *memoryRow // the row that determines the outcome
 	for _, id := range ids {
 		there, taken := m.rows[id]
 		if !taken {
@@ -90,18 +90,18 @@ func (m *Memory) stage(ctx context.Context, conn uow.Conn, key inbox.Key) (row *
 			continue
 		}
 		if row == nil {
-			row, tells = there, there
+			row, deciding = there, there
 		} else if row.lease != nil && (there.owner == nil || there.owner == conn) {
 			// The message ID matched a row whose handler is still running under a lease and may
 			// fail. The row with the same idempotency key decides the outcome instead.
-			tells = there
+			deciding = there
 		}
 	}
 	switch {
 	case row == nil:
-	case tells.owner != nil && tells.owner != conn:
-		return row, inbox.InFlight, tells.ended, nil
-	case tells.owner == nil && tells.lease != nil:
+	case deciding.owner != nil && deciding.owner != conn:
+		return row, inbox.InFlight, deciding.ended, nil
+	case deciding.owner == nil && deciding.lease != nil:
 		return row, inbox.InFlight, nil, nil
 	default:
 		return row, inbox.Duplicate, nil, nil
@@ -128,7 +128,7 @@ func (m *Memory) end(row *memoryRow, committed bool) {
 	m.applyChanges()
 }
 
-func (m *Memory) unstageStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
+func (m *Memory) discardStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
 	held, id := retryClaim(ctx, m, row.key, opts), row.ids[0]
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -144,7 +144,7 @@ func (m *Memory) Complete(context.Context, inbox.Key) error { return nil }
 
 // Abandon behaves like [Store.Abandon].
 func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return false, err
 	}
 	m.mu.Lock()
@@ -175,11 +175,11 @@ func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key, opts delivery
 		return nil, err
 	}
 	for _, row := range b.rows {
-		there, outcome, _, err := m.stage(ctx, conn, keys[row.slot])
+		there, outcome, _, err := m.deduplicate(ctx, conn, keys[row.slot])
 		if err != nil {
 			return nil, err
 		}
-		if outcome == inbox.Fresh && m.unstageStale(ctx, there, opts) {
+		if outcome == inbox.Fresh && m.discardStale(ctx, there, opts) {
 			outcome = inbox.InFlight
 		}
 		if b.results[row.slot] = outcome; outcome == inbox.Duplicate {
@@ -191,7 +191,7 @@ func (m *Memory) beginBatch(ctx context.Context, keys []inbox.Key, opts delivery
 
 // Seen behaves like [Store.Seen].
 func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
-	if err := errors.Join(key.Validate(), m.made()); err != nil || key.Claim != nil {
+	if err := errors.Join(key.Validate(), m.requireInit()); err != nil || key.Claim != nil {
 		return false, err
 	}
 	m.mu.Lock()

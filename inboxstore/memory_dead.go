@@ -33,7 +33,7 @@ func (d *memoryDead) row() DeadRow {
 
 // ListDead behaves like [Store.ListDead].
 func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, error) {
-	if err := errors.Join(filter.prepare(), m.made()); err != nil {
+	if err := errors.Join(filter.prepare(), m.requireInit()); err != nil {
 		return nil, err
 	}
 	var rows []DeadRow
@@ -49,7 +49,7 @@ func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, erro
 
 // ReadDead behaves like [Store.ReadDead].
 func (m *Memory) ReadDead(_ context.Context, seq int64) (DeadRow, error) {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return DeadRow{}, err
 	}
 	for _, row := range m.deadRows(func(d *memoryDead) bool { return d.seq == seq }) {
@@ -100,7 +100,7 @@ func (m *Memory) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed
 // operateDead calls operation for each dead message in seqs, and removes the dead row if operation
 // returns true.
 func (m *Memory) operateDead(seqs []int64, operation func(memoryDead) (bool, error)) (Changed, error) {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return Changed{}, err
 	}
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
@@ -133,7 +133,7 @@ type memoryOriginal struct {
 
 // EditDead is like [Store.EditDead], but the saved original is never purged.
 func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
-	if err := errors.Join(validateEdit(ctx, m.ReadDead, seq, change), m.made()); err != nil {
+	if err := errors.Join(validateEdit(ctx, m.ReadDead, seq, change), m.requireInit()); err != nil {
 		return Changed{}, err
 	}
 	var before DeadRow
@@ -155,7 +155,7 @@ func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Ch
 
 // ReadEdited behaves like [Store.ReadEdited].
 func (m *Memory) ReadEdited(_ context.Context, seq int64) (EditedRow, error) {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return EditedRow{}, err
 	}
 	m.mu.Lock()

@@ -17,7 +17,7 @@ import (
 // Erase is like [Store.Erase]. Memory records no attempt history, so an erasure by tenant does not
 // find a message that is retrying only through its broker.
 func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
-	if err := errors.Join(e.Validate(), m.made()); err != nil {
+	if err := errors.Join(e.Validate(), m.requireInit()); err != nil {
 		return inbox.EraseResult{}, err
 	}
 	const poll = 10 * time.Millisecond

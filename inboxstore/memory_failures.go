@@ -17,7 +17,7 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 
 func (m *Memory) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
-	if err := errors.Join(key.Validate(), m.made()); err != nil {
+	if err := errors.Join(key.Validate(), m.requireInit()); err != nil {
 		return 0, err
 	}
 	m.mu.Lock()
@@ -51,7 +51,7 @@ func (m *Memory) fail(ctx context.Context, f inbox.Failure, opts callOptions) (a
 
 // Uncount behaves like [Store.Uncount].
 func (m *Memory) Uncount(_ context.Context, consumer, messageID string) error {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -67,7 +67,7 @@ func (m *Memory) Uncount(_ context.Context, consumer, messageID string) error {
 
 // Forget behaves like [Store.Forget].
 func (m *Memory) Forget(_ context.Context, consumer, messageID string) error {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -81,7 +81,7 @@ func (m *Memory) countPostponed(ctx context.Context, p inbox.Postponed, opts cal
 	if !opts.Uncounted {
 		return m.fail(ctx, failureOf(p), opts)
 	}
-	if err := errors.Join(p.Key.Validate(), m.made()); err != nil {
+	if err := errors.Join(p.Key.Validate(), m.requireInit()); err != nil {
 		return 0, err
 	}
 	if mayLeaveBacklog(ctx, failureOf(p), opts) {
@@ -103,7 +103,7 @@ func (m *Memory) failureCount(_ context.Context, key inbox.Key) (int, error) {
 
 // Failing behaves like [Store.Failing].
 func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing, err error) {
-	if err := errors.Join(filter.prepare(), m.made()); err != nil {
+	if err := errors.Join(filter.prepare(), m.requireInit()); err != nil {
 		return nil, err
 	}
 	m.mu.Lock()

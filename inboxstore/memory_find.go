@@ -17,7 +17,7 @@ import (
 
 // Find is like [Store.Find], but ignores [inbox.Lookup.Latest].
 func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
-	if err := errors.Join(l.Validate(), m.made()); err != nil {
+	if err := errors.Join(l.Validate(), m.requireInit()); err != nil {
 		return nil, err
 	}
 	if opts, _ := delivery.StoreOptionsIn[delivery.FindOptions](ctx); opts.FailureCountOnly {

@@ -21,10 +21,10 @@ import (
 // This file mirrors the transitions of lifecycle.go.
 
 // Postpone behaves like [Store.Postpone].
-func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
 	held := heldBy(ctx, p.Key)
 	if held != nil && !sameRows(held.store, m) {
-		return held.store.lifecycle().Postpone(ctx, p, pause)
+		return held.store.lifecycle().Postpone(ctx, p, backoff)
 	}
 	opts := optionsOf(ctx)
 	if err := m.requireOwnRow(held, newRecord(p, opts)); err != nil { // Fail is not rolled back
@@ -33,7 +33,7 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, pause func(att
 	if attempts, err = m.countPostponed(ctx, p, opts); err != nil {
 		return 0, 0, err
 	}
-	if wait = pause(attempts); wait <= 0 {
+	if wait = backoff(attempts); wait <= 0 {
 		return attempts, 0, nil
 	}
 	failed := newRecord(p, opts)
@@ -105,7 +105,7 @@ func (m *Memory) enqueue(r *record) *memoryRetry {
 
 // requireOwnRow returns [delivery.ErrIDTaken] if a failed delivery from a broker needs a separate row.
 func (m *Memory) requireOwnRow(held *claim, failed *record) error {
-	if err := m.made(); err != nil || held != nil || failed.direct {
+	if err := m.requireInit(); err != nil || held != nil || failed.direct {
 		return err
 	}
 	m.mu.Lock()

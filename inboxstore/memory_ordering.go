@@ -12,8 +12,8 @@ import (
 )
 
 // Behind behaves like [Store.Behind].
-func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, waits bool, err error) {
-	if err := m.made(); err != nil || heldBy(ctx, p.Key) != nil {
+func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
+	if err := m.requireInit(); err != nil || heldBy(ctx, p.Key) != nil {
 		return false, false, err
 	}
 	opts := optionsOf(ctx)
@@ -85,7 +85,7 @@ func (m *Memory) head(p inbox.Postponed) string {
 
 // Retire behaves like [Store.Retire].
 func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
-	if err := m.made(); err != nil {
+	if err := m.requireInit(); err != nil {
 		return err
 	}
 	m.mu.Lock()

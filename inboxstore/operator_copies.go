@@ -224,7 +224,7 @@ func (s *Store) withLockWait(ctx context.Context, tx optional.Tx, wait time.Dura
 		return fn()
 	}
 	var before string
-	if _, err := tx.Row(ctx, "lock_wait", []any{lockBound(wait)}, &before); err != nil {
+	if _, err := tx.Row(ctx, "lock_wait", []any{lockTimeout(wait)}, &before); err != nil {
 		return err
 	}
 	if err := fn(); err != nil {

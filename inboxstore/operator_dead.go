@@ -292,12 +292,12 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 			return err
 		}
 		if consumers, err = s.replay(ctx, []int64{seq}); err == nil && len(consumers) == 0 {
-			err = errStays
+			err = errNotReplayable
 		}
 		return err
 	})
 	switch {
-	case errors.Is(err, errStays), s.work.Class(err) == dialect.LockTimeout:
+	case errors.Is(err, errNotReplayable), s.work.Class(err) == dialect.LockTimeout:
 		return changed, nil
 	case err != nil:
 		return changed, fmt.Errorf("inboxstore: edit: %w", err)
@@ -323,8 +323,8 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 	return e.Validate()
 }
 
-// errStays rolls back an edit whose message cannot be replayed.
-var errStays = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
+// errNotReplayable rolls back an edit whose message cannot be replayed.
+var errNotReplayable = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
 
 // edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
 func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
@@ -332,7 +332,7 @@ func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) s
 	case err != nil:
 		return err
 	case dead == 0:
-		return errStays
+		return errNotReplayable
 	}
 	r, err := s.deadRecord(ctx, seq)
 	if err != nil {
@@ -354,7 +354,7 @@ func (s *Store) deadRecord(ctx context.Context, seq int64) (*record, error) {
 	_, err := s.row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
 		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
 	if err != nil || r.seq != seq {
-		return nil, cmp.Or(err, errStays)
+		return nil, cmp.Or(err, errNotReplayable)
 	}
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
 	return &r, nil

@@ -178,7 +178,7 @@ func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 // findings combines the rows into findings for one consumer, or for all consumers if consumer is
 // empty.
 func (rows facts) findings(consumer string) (found []inbox.Finding) {
-	handled, running, told := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	handled, running, reported := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	accepted := map[string]bool{}
 	for _, f := range rows {
 		handled[f.Consumer] = handled[f.Consumer] || f.table == "taken" && f.state == stateProcessed
@@ -193,8 +193,8 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
 				continue
 			}
-			if f.State = f.meaning(handled[f.Consumer], running[f.Consumer], told[f.Consumer]); f.State != "" {
-				told[f.Consumer] = told[f.Consumer] || f.state != "processed"
+			if f.State = f.meaning(handled[f.Consumer], running[f.Consumer], reported[f.Consumer]); f.State != "" {
+				reported[f.Consumer] = reported[f.Consumer] || f.state != "processed"
 				f.At = f.at
 				if f.state == "dead" || f.state == "processed" && !f.copied {
 					f.At = f.finished
@@ -213,8 +213,8 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 // The arguments describe the message for f's consumer:
 //   - handled: it is processed.
 //   - running: one of its rows has a lease.
-//   - told: Find has already reported a state for it from another row.
-func (f fact) meaning(handled, running, told bool) inbox.State {
+//   - reported: Find has already reported a state for it from another row.
+func (f fact) meaning(handled, running, reported bool) inbox.State {
 	switch {
 	case f.copied:
 		return inbox.StateEdited
@@ -224,13 +224,13 @@ func (f fact) meaning(handled, running, told bool) inbox.State {
 		return inbox.StateRunning
 	case f.table == "taken", handled:
 		return ""
-	case f.table == "failed" && !told:
+	case f.table == "failed" && !reported:
 		return inbox.StateFailing
 	case f.table == "failed":
 		return ""
 	case f.state == "processed": // the inbox row has been deleted
 		return inbox.StateHandled
-	case f.state == "dead" && running, f.state == "leased" && told:
+	case f.state == "dead" && running, f.state == "leased" && reported:
 		// Another row already shows the message as running. With middleware.Leased, both the inbox
 		// row and the stored row can have a lease, and Find reports only one of them.
 		return ""

@@ -58,9 +58,9 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 	return rows[0], nil
 }
 
-// waitsBehind is the error text shown for a message that has not failed, but waits for an earlier
+// blockedErrorText is the error text shown for a message that has not failed, but waits for an earlier
 // message with the same ordering key.
-const waitsBehind = msgstate.NoError
+const blockedErrorText = msgstate.NoError
 
 func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
 	if err := errors.Join(f.prepare(), s.Validate()); err != nil || !s.has("list_postponed") {
@@ -96,7 +96,7 @@ func scanWaiting(scan func(...any) error) (row WaitingRow, err error) {
 	}
 	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
 	e.Message = displayed(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
-	row.LastError = cmp.Or(row.LastError, waitsBehind)
+	row.LastError = cmp.Or(row.LastError, blockedErrorText)
 	e.DueAt, row.FailedAt = due.UTC(), failed.UTC()
 	return row, nil
 }

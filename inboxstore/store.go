@@ -33,7 +33,7 @@ type Store struct {
 	planner     *queryplan.Planner
 	lockWait    time.Duration
 	maxPayload  int
-	fault       error
+	configErr   error
 	stored      queues
 	subscribed  listeners
 	pollers     pollers
@@ -72,24 +72,24 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	for _, opt := range opts {
 		opt(s)
 	}
-	if s.fault = work.Validate(); s.fault != nil {
+	if s.configErr = work.Validate(); s.configErr != nil {
 		return s
 	}
 	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
 	s.purgeSQL, s.lagProbe, s.copyReader, s.copyMover = purge.NewSQL(work), s.purgeLag, s.readCopy, s.moveCopy
 	var err error
 	s.sql, err = load(work.Dialect())
-	s.fault = errors.Join(err, s.openQueues())
+	s.configErr = errors.Join(err, s.openQueues())
 	return s
 }
 
 // Validate returns all configuration problems joined in one error. It does not connect to the
 // database.
 func (s *Store) Validate() error {
-	if s == nil || s.work == nil && s.fault == nil {
+	if s == nil || s.work == nil && s.configErr == nil {
 		return errNoStore
 	}
-	return s.fault
+	return s.configErr
 }
 
 var errNoStore = errors.New("inboxstore: the store is nil; pass inboxstore.New(work)")
@@ -127,23 +127,23 @@ func (s *Store) Check(ctx context.Context) error {
 		return fmt.Errorf("inboxstore: %w", err)
 	}
 	var level string
-	patience, fault := 1, ""
+	busyTimeout, problem := 1, ""
 	err := s.read(ctx, func(ctx context.Context) error {
 		_, err := s.row(ctx, "isolation", nil, &level)
 		if err == nil && s.has("patience") {
-			_, err = s.row(ctx, "patience", nil, &patience)
+			_, err = s.row(ctx, "patience", nil, &busyTimeout)
 		}
 		if err == nil && s.has("faults") {
-			_, err = s.row(ctx, "faults", nil, &fault)
+			_, err = s.row(ctx, "faults", nil, &problem)
 		}
 		return err
 	})
 	switch {
 	case err != nil:
 		return fmt.Errorf("inboxstore: cannot read the isolation level or table settings; check that the database matches dialect %s: %w", s.work.Dialect().Name, err)
-	case fault != "":
-		return errors.New("inboxstore: the table " + fault)
-	case patience <= 0:
+	case problem != "":
+		return errors.New("inboxstore: the table " + problem)
+	case busyTimeout <= 0:
 		return errors.New("inboxstore: SQLite's busy_timeout is 0, so concurrent writes fail instead of waiting for the lock; open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	case !slices.Contains([]string{"read uncommitted", "read committed", "repeatable read", "serializable"}, level):
 		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
@@ -225,7 +225,7 @@ func nullable(text string) any {
 	return text
 }
 
-func lockBound(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
+func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
 // files lists the SQL files that the store loads from a dialect.
 var files = []string{

@@ -50,7 +50,7 @@ func (s *Store) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Dura
 	if err != nil || len(keys) == 0 {
 		return nil, err
 	}
-	if err := s.stageBatch(ctx, b, wait); err != nil {
+	if err := s.insertBatch(ctx, b, wait); err != nil {
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
 	if err := s.findBatch(ctx, b); err != nil {
@@ -60,7 +60,7 @@ func (s *Store) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Dura
 		if b.results[i] != inbox.Fresh {
 			continue
 		}
-		if stale, err := s.unstageStale(ctx, key, opts); err != nil {
+		if stale, err := s.discardStale(ctx, key, opts); err != nil {
 			return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 		} else if stale {
 			b.results[i] = inbox.InFlight
@@ -127,14 +127,14 @@ func byIdentity(a, b []identity) int {
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 
-// stageBatch inserts the rows that do not exist yet and marks their keys as Fresh.
-func (s *Store) stageBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
+// insertBatch inserts the rows that do not exist yet and marks their keys as Fresh.
+func (s *Store) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
 	list, err := json.Marshal(b.rows)
 	if err != nil {
 		return err
 	}
 	var path *string
-	err = s.each(ctx, "begin_batch", []any{lockBound(wait), b.keys[0].Consumer, string(list)}, func(scan func(...any) error) error {
+	err = s.each(ctx, "begin_batch", []any{lockTimeout(wait), b.keys[0].Consumer, string(list)}, func(scan func(...any) error) error {
 		var fresh *string
 		if err := scan(&fresh, &path); err != nil || fresh == nil {
 			return err

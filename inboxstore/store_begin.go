@@ -45,13 +45,13 @@ func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, err
 		return outcomes[0], err
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	outcome, _, err := s.stage(ctx, key, opts)
+	outcome, _, err := s.deduplicate(ctx, key, opts)
 	return outcome, err
 }
 
-// stage inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has
+// deduplicate inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has
 // leased the message, it also returns the time left on that lease.
-func (s *Store) stage(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
+func (s *Store) deduplicate(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
 		state, first, err := s.begin(ctx, key)
 		freed, stale := true, false
@@ -59,7 +59,7 @@ func (s *Store) stage(ctx context.Context, key inbox.Key, opts delivery.BeginOpt
 			freed, left, err = s.expire(ctx, key)
 		}
 		if err == nil && state == stateFresh {
-			stale, err = s.unstageStale(ctx, key, opts)
+			stale, err = s.discardStale(ctx, key, opts)
 		}
 		switch {
 		case s.work.Class(err) == dialect.LockTimeout:
@@ -90,7 +90,7 @@ func handled(state string) bool { return state == stateProcessed || state == sta
 // that query sees rows that were committed while the insert was waiting.
 func (s *Store) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	var found, path *string
-	if _, err = s.row(ctx, s.variant(key, "begin", "begin_keyless"), s.staging(key), &found, &path); err == nil {
+	if _, err = s.row(ctx, s.variant(key, "begin", "begin_keyless"), s.beginArgs(key), &found, &path); err == nil {
 		err = s.keepTables(ctx, deref(path))
 	}
 	if err != nil || found != nil {
@@ -117,10 +117,10 @@ func (s *Store) keepTables(ctx context.Context, path string) error {
 	return s.work.KeepTables(ctx, path)
 }
 
-// staging returns the arguments of the begin, expire and lease_left statements. Custom dialects
+// beginArgs returns the arguments of the begin, expire and lease_left statements. Custom dialects
 // depend on this exact list; see dialect/statements.go.
-func (s *Store) staging(key inbox.Key) []any {
-	return []any{lockBound(s.lockWait), key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
+func (s *Store) beginArgs(key inbox.Key) []any {
+	return []any{lockTimeout(s.lockWait), key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
 func (s *Store) find(ctx context.Context, key inbox.Key) (state, first string, err error) {
@@ -181,9 +181,9 @@ func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	if s.Validate() != nil || key.Claim != nil {
 		return false, s.Validate() // a claimed message has an inbox row but is not processed yet
 	}
-	state, id, err := s.look(ctx, key)
+	state, id, err := s.peekState(ctx, key)
 	if s.work.Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover
-		state, id, err = s.look(ctx, key)
+		state, id, err = s.peekState(ctx, key)
 	}
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
@@ -197,7 +197,7 @@ func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return handled(state), nil
 }
 
-func (s *Store) look(ctx context.Context, key inbox.Key) (state, id string, err error) {
+func (s *Store) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
 	statement, dest := s.variant(key, "find_first", "find_first_keyless"), []any{&state, &id}
 	if !s.has(statement) {
 		statement, dest = "find", dest[:1]
@@ -240,11 +240,11 @@ func (c *claim) isAcked() bool {
 	}
 }
 
-// unstageStale reports whether key belongs to a delayed retry whose row was deleted from the retry
-// queue during the delivery. Such a message may already be processed, so unstageStale also deletes
+// discardStale reports whether key belongs to a delayed retry whose row was deleted from the retry
+// queue during the delivery. Such a message may already be processed, so discardStale also deletes
 // the inbox row that the caller has just inserted. Call it after that insert: an earlier check
 // could miss a Purge that runs just before the insert.
-func (s *Store) unstageStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
+func (s *Store) discardStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
 	held := retryClaim(ctx, s, key, opts)
 	if held == nil || !s.has("retry_exists") {
 		return false, nil

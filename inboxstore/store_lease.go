@@ -23,7 +23,7 @@ func (s *Store) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (
 	if err := errors.Join(validateLease(key, d), s.Validate()); err != nil {
 		return inbox.InFlight, inbox.Lease{}, err
 	}
-	outcome, left, err := s.stage(ctx, key, delivery.BeginOptions{})
+	outcome, left, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
 	if err != nil || outcome != inbox.Fresh {
 		return outcome, inbox.Lease{Left: left}, err
 	}
@@ -79,7 +79,7 @@ func (s *Store) changeLease(ctx context.Context, statement string, key inbox.Key
 // expire deletes the message's inbox row if its lease has expired. Otherwise it returns the time
 // left on the lease.
 func (s *Store) expire(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
-	args := s.staging(key)
+	args := s.beginArgs(key)
 	var micros, n int64
 	if s.has("lease_left") {
 		if _, err := s.row(ctx, "lease_left", args, &micros); err != nil || micros > 0 {

@@ -137,46 +137,46 @@ type webhook struct {
 func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		answer(w, http.StatusMethodNotAllowed, "method not allowed; use POST")
+		respond(w, http.StatusMethodNotAllowed, "method not allowed; use POST")
 		return
 	}
 	body, err := readBody(w, r, h.cfg.MaxBody)
 	var tooLong *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLong):
-		answer(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", h.cfg.MaxBody))
+		respond(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("the body has more than %d bytes", h.cfg.MaxBody))
 		return
 	case errors.Is(err, errEncoding), errors.Is(err, errTooManyEncodings):
 		w.Header().Set("Accept-Encoding", "gzip, deflate")
-		answer(w, http.StatusUnsupportedMediaType, err.Error())
+		respond(w, http.StatusUnsupportedMediaType, err.Error())
 		return
 	case errors.Is(err, errConsumed):
 		logWebhookBodyConsumed.Log(h.cfg.Logger, err, nil)
-		answer(w, http.StatusInternalServerError, err.Error())
+		respond(w, http.StatusInternalServerError, err.Error())
 		return
 	case err != nil:
-		answer(w, http.StatusBadRequest, "the body could not be read")
+		respond(w, http.StatusBadRequest, "the body could not be read")
 		return
 	}
 	sent := r.Body
 	if h.cfg.Verify != nil {
 		if err := h.cfg.Verify(r, body); err != nil {
-			answer(w, http.StatusUnauthorized, "the request could not be verified")
+			respond(w, http.StatusUnauthorized, "the request could not be verified")
 			return
 		}
 	}
-	anew(r, sent)
+	rewindBody(r, sent)
 	id, err := h.id(r, body)
 	if err != nil {
-		answer(w, http.StatusBadRequest, "the event has no valid ID")
+		respond(w, http.StatusBadRequest, "the event has no valid ID")
 		return
 	}
 	h.accept(w, r, id, sent, body)
 }
 
-// anew rewinds the request body for the next callback. The previous callback may have read only
+// rewindBody rewinds the request body for the next callback. The previous callback may have read only
 // part of it.
-func anew(r *http.Request, sent io.ReadCloser) {
+func rewindBody(r *http.Request, sent io.ReadCloser) {
 	_ = sent.Close() // rewinds the body and cannot fail
 	r.Body = sent
 }
@@ -196,7 +196,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		}}
 		e.Message.SetContext(r.Context())
 		if h.cfg.Describe != nil {
-			anew(r, sent)
+			rewindBody(r, sent)
 			h.cfg.Describe(r, &e)
 		}
 		envelopes[i] = e
@@ -206,15 +206,15 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	switch {
 	case errors.Is(err, inbox.ErrNoMessageID):
 		// Do not send err.Error() to the HTTP client: it suggests a change to the Go configuration.
-		answer(w, http.StatusBadRequest, "the event has no valid ID")
+		respond(w, http.StatusBadRequest, "the event has no valid ID")
 		return
 	case errors.Is(err, inbox.ErrInvalidMessageID), errors.Is(err, outboxstore.ErrInvalid):
-		answer(w, http.StatusBadRequest, err.Error())
+		respond(w, http.StatusBadRequest, err.Error())
 		return
 	case err != nil:
 		logWebhookAcceptFailed.Log(h.cfg.Logger, err, fields)
 		w.Header().Set("Retry-After", strconv.Itoa(int(h.cfg.RetryAfter.Seconds())))
-		answer(w, http.StatusServiceUnavailable, "the event could not be stored; send it again")
+		respond(w, http.StatusServiceUnavailable, "the event could not be stored; send it again")
 		return
 	}
 	outcome := AlreadyAccepted
@@ -227,18 +227,18 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		if result.Conflict && result.Envelope.Message.UUID == envelopes[i].Message.UUID {
 			if h.cfg.RefuseChanged {
 				logWebhookChangedBodyRejected.Log(h.cfg.Logger, errChanged, fields)
-				answer(w, http.StatusConflict, errChanged.Error())
+				respond(w, http.StatusConflict, errChanged.Error())
 				return
 			}
 			logWebhookChangedBodyIgnored.Log(h.cfg.Logger, fields)
 		}
 	}
-	answer(w, http.StatusOK, outcome.String())
+	respond(w, http.StatusOK, outcome.String())
 }
 
 var errChanged = errors.New("another event with this ID and a different body was already accepted")
 
-func answer(w http.ResponseWriter, status int, text string) {
+func respond(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

@@ -36,7 +36,7 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	r.Body = &replayed{sent: sent}
+	r.Body = &rewindableBody{sent: sent}
 	body := sent
 	for _, encoding := range slices.Backward(encodings) {
 		if body, err = decode(body, encoding, bound); err != nil {
@@ -90,14 +90,14 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	return text, nil
 }
 
-// replayed is a request body that rewinds after EOF or Close, so that several callbacks can read it
+// rewindableBody is a request body that rewinds after EOF or Close, so that several callbacks can read it
 // in turn.
-type replayed struct {
+type rewindableBody struct {
 	sent []byte
 	next int
 }
 
-func (b *replayed) Read(into []byte) (int, error) {
+func (b *rewindableBody) Read(into []byte) (int, error) {
 	if b.next == len(b.sent) {
 		b.next = 0
 		return 0, io.EOF
@@ -107,7 +107,7 @@ func (b *replayed) Read(into []byte) (int, error) {
 	return n, nil
 }
 
-func (b *replayed) Close() error {
+func (b *rewindableBody) Close() error {
 	b.next = 0
 	return nil
 }
