@@ -2,28 +2,62 @@
 // messages each consumer has processed, so that duplicates are skipped. It also stores accepted
 // messages, delayed retries and dead letters.
 //
-// Create a store on a unit of work and pass it to the router:
+// Create a store on a unit of work and pass it to the router, which then deduplicates deliveries.
+// Call the store directly to accept, inspect or change messages:
 //
-//	inbox := inboxstore.New(work)
+//	store := inboxstore.NewMemory(uow.NewMemory()) // with a database, use inboxstore.New(work)
+//	_, err := store.AcceptOwn(ctx, inboxstore.Envelope{
+//		Consumer: "billing",
+//		Envelope: outboxstore.Envelope{Message: message.NewMessage("order-1", []byte(`{"cents":100}`))},
+//	})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//	found, err := store.Find(ctx, inboxstore.Lookup{MessageID: "order-1"})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//	fmt.Println(found[0].Consumer, found[0].State) // billing accepted
 //
-// [Store] keeps the inbox in the database of the unit of work. [Memory] keeps it in memory, for
-// unit tests. [Disabled] turns deduplication off.
-//
-// # Deduplication
-//
-// [Store.TryBegin] inserts an inbox row for a delivery, or reports that the message is a duplicate.
-// The row is written in the handler's transaction, so it commits or rolls back together with the
-// handler's writes. The router and the middlewares call TryBegin for you.
+// [Store] keeps the inbox in the database of the unit of work; package migrate creates its tables.
+// [Memory] keeps it in memory, for unit tests. [Disabled] turns deduplication off.
 //
 // # Durable inbox
 //
-// [Store.Accept], [Webhook] and [NewPublisher] store messages so that they can be handled later. A
-// [Subscriber] delivers these accepted messages.
+// An accepted message is stored now and handled later.
+//   - Accept messages: [Store.Accept], [Store.AcceptTx], [Store.AcceptOwn].
+//   - Accept HTTP requests or published messages: [Webhook], [NewPublisher].
+//   - Change a pending message: [Store.Cancel], [Store.Reschedule].
+//   - Deliver stored messages without package router: [NewSubscriber].
 //
-// # Retries and dead letters
+// # Operating the inbox
 //
 // The store counts the failed deliveries of each message. A failed message is either retried or
-// marked as dead. Operators can list, replay, edit and discard dead messages; see [Store.ListDead]
-// and [Store.ReplayDead]. [Store.Find] reports the state of one message, and [Store.Purge] deletes
-// old rows.
+// marked as dead.
+//   - Look up a message and its errors: [Store.Find], [Store.Attempts].
+//   - List failures: [Store.Failing], [Store.FailureGroups].
+//   - Manage delayed retries: [Store.ListWaiting], [Store.RetryNow], [Store.GiveUp].
+//   - Manage dead messages: [Store.ListDead], [Store.ReplayDead], [Store.EditDead],
+//     [Store.DiscardDead].
+//   - Pause a consumer: [Store.Pause], [Store.Resume], [Store.Pauses].
+//   - Erase the data of a message or a tenant: [Store.Erase].
+//   - Delete old rows: [Store.Purge].
+//   - Monitor the inbox: [Store.Check], [Store.Stored], [Store.Backlog], [Store.Observe].
+//
+// # Delivery protocol
+//
+// The router and the middlewares call these methods for you. You need them only to write a
+// middleware, a custom store or a wrapper.
+//
+// [Store.TryBegin] inserts an inbox row for a delivery, or reports that the message is a duplicate.
+// The row is written in the handler's transaction, so it commits or rolls back together with the
+// handler's writes.
+//   - Deduplicate: [Store.TryBegin], [Store.TryBeginBatch], [Store.TryBeginShared], [Store.Seen].
+//   - End a delivery: [Store.Complete], [Store.Abandon].
+//   - Handle a message outside a transaction: [Store.TakeLease], [Store.RenewLease],
+//     [Store.CompleteLease], [Store.ReleaseLease].
+//   - Count failures: [Store.Fail], [Store.Uncount], [Store.Forget].
+//   - Schedule a retry, or mark a message as dead: [Store.Postpone], [Store.Bury].
+//   - Preserve the order within an ordering key: [Store.Behind], [Store.Retire].
+//   - Rename a consumer: [Store.NameConsumer], [Store.SeenFormerly].
 package inboxstore
