@@ -256,7 +256,7 @@ func rows(ctx context.Context, db session, d dialect.Dialect, statement string, 
 	if err != nil {
 		return err
 	}
-	found, err := db.QueryContext(ctx, strings.Replace(queries[statement], "/* migration 5 */", costIndexes(d), 1))
+	found, err := db.QueryContext(ctx, strings.Replace(queries[statement], "/* migration 5 */", costIndexes(d), 1)) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {
 		return err
 	}
