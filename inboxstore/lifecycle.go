@@ -251,7 +251,7 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 		if err := s.fenced(ctx, "fence_bury", args...); err != nil {
 			return err
 		}
-		if err := s.second(ctx, "fence_bury_ledger", args...); err != nil {
+		if err := s.execIfDefined(ctx, "fence_bury_ledger", args...); err != nil {
 			return err
 		}
 		return s.deleteRetry(ctx, held.key)

@@ -189,7 +189,7 @@ func (s *Store) giveUpByCopy(ctx context.Context, seq int64, text textFunc) (con
 		return "", err
 	}
 	occurredAt := sql.NullInt64{Int64: occurred.UTC().UnixMicro(), Valid: !occurred.UTC().IsZero()}
-	if err := s.second(ctx, "describe_dead", consumer, id, contentType, source, occurredAt); err != nil {
+	if err := s.execIfDefined(ctx, "describe_dead", consumer, id, contentType, source, occurredAt); err != nil {
 		return "", err
 	}
 	_, err = s.exec(ctx, "forget", consumer, id)

@@ -160,7 +160,7 @@ func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.O
 		return nil, err
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	return apart(ctx, m, keys, m.fenceBatch, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+	return fenceOrBegin(ctx, m, keys, m.fenceBatch, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 		return m.beginBatch(ctx, keys, opts)
 	})
 }

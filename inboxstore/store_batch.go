@@ -34,7 +34,7 @@ func (s *Store) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Ou
 		return nil, err
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	return apart(ctx, s, keys, s.fence, s.beginWithin(s.lockWait, opts))
+	return fenceOrBegin(ctx, s, keys, s.fence, s.beginWithin(s.lockWait, opts))
 }
 
 // beginWithin returns a function that inserts the inbox rows for a batch of keys, with wait as the
@@ -241,7 +241,7 @@ func (s *Store) TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes 
 		return nil, nil, errors.ErrUnsupported
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
-	if outcomes, err = apart(ctx, s, keys, s.fence, s.beginWithin(min(s.lockWait, sharedWait), opts)); err == nil {
+	if outcomes, err = fenceOrBegin(ctx, s, keys, s.fence, s.beginWithin(min(s.lockWait, sharedWait), opts)); err == nil {
 		_, err = s.exec(ctx, "guard")
 	}
 	return outcomes, func(ctx context.Context) error {

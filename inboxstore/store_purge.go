@@ -179,7 +179,7 @@ func (s *Store) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inb
 		return keys, err
 	}
 	// Without the index of migration 2, the planner must be free to choose the BRIN index or a scan.
-	if err := s.second(ctx, "before_purge"); err != nil {
+	if err := s.execIfDefined(ctx, "before_purge"); err != nil {
 		return nil, err
 	}
 	err = s.each(ctx, "purge", []any{c.Age.Microseconds(), c.Limit}, func(scan func(...any) error) error {
@@ -210,7 +210,7 @@ func (s *Store) deleteRelated(ctx context.Context, list string) (err error) {
 	if err != nil {
 		return err
 	}
-	return s.second(ctx, "purge_rest_failures", list)
+	return s.execIfDefined(ctx, "purge_rest_failures", list)
 }
 
 // The mark of a canceled or erased message must last as long as its inbox row, and needs the stored

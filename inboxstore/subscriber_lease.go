@@ -145,11 +145,11 @@ func (c *claim) settle(settled bool) {
 	c.end(settled)
 }
 
-// apart returns the TryBegin outcome for each key of a batch. It splits the keys in two:
+// fenceOrBegin returns the TryBegin outcome for each key of a batch. It splits the keys in two:
 //   - Messages that Accept stored and that store is delivering already have an inbox row. The fence
 //     argument marks them as processed.
 //   - For the others, the begin argument inserts inbox rows.
-func apart(ctx context.Context, store acceptor, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
+func fenceOrBegin(ctx context.Context, store acceptor, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
 	var claimed, others []int
 	var twins [][]int
 	rows := map[int64]bool{}
@@ -261,7 +261,7 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 	}
 	err = s.planner.WhileSmall(ctx, s.sql["before_"+statement], func() error { return s.each(ctx, statement, args, read) })
 	if err == nil && len(seqs) > 0 {
-		err = errors.Join(s.keepTables(ctx, path), s.second(ctx, "fence_ledger", args...))
+		err = errors.Join(s.keepTables(ctx, path), s.execIfDefined(ctx, "fence_ledger", args...))
 	}
 	return seqs, err
 }
@@ -290,9 +290,9 @@ func wireLeases(leases []outboxstore.Lease) (string, error) {
 	return string(text), err
 }
 
-// second runs the named SQL statement, or does nothing if the dialect does not define it. Some
+// execIfDefined runs the named SQL statement, or does nothing if the dialect does not define it. Some
 // databases need such a follow-up statement for a step that others perform in one.
-func (s *Store) second(ctx context.Context, name string, args ...any) error {
+func (s *Store) execIfDefined(ctx context.Context, name string, args ...any) error {
 	if !s.has(name) {
 		return nil
 	}

@@ -213,7 +213,7 @@ func (s *Store) dueQueues(ctx context.Context, queues []*polledQueue) (due []*po
 	}
 	err = s.ownPlain(ctx, func(ctx context.Context) error {
 		due = nil
-		if err := s.second(ctx, "before_poll"); err != nil {
+		if err := s.execIfDefined(ctx, "before_poll"); err != nil {
 			return err
 		}
 		return s.each(ctx, "poll", []any{string(list)}, func(scan func(...any) error) error {

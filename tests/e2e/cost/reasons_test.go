@@ -42,7 +42,7 @@ var replacements = map[string]string{
 const loweredLimit = 20
 
 const (
-	keysPerClaim = 1000   // maxKeys in package outboxstore
+	keysPerClaim = 1000   // MaxKeys in outboxstore/internal/cursor
 	consoleLimit = 10_000 // the rows that the console counts or sorts in each queue
 )
 
