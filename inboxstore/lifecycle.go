@@ -199,7 +199,7 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	if held != nil && !sameRows(held.store, s) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), s.Forget(ctx, d.Consumer, d.MessageID))
 	}
-	hook := newDeadHook(delivery.DeadHookIn(ctx), d, failed, opts)
+	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	var hookErr error
 	err := s.writeShared(hook.limited(ctx), func(ctx context.Context, text textFunc, restore func() error) error {
 		hook.ran = false

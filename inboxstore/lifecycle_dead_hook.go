@@ -67,7 +67,7 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	dead.Payload, dead.Metadata, dead.Error = slices.Clone(dead.Payload), maps.Clone(dead.Metadata), inbox.Clean(dead.Error, MaxErrorLength)
 	h.ran = true
 	ctx = delivery.WithoutStoreOptions(ctx) // the hook may call the store for another message
-	h.handling = &delivery.Handling{Context: delivery.WithDeadHook(ctx, nil), Mode: delivery.InDeadHook, Keys: func() []inbox.Key {
+	h.handling = &delivery.Handling{Context: ctx, Mode: delivery.InDeadHook, Keys: func() []inbox.Key {
 		return []inbox.Key{{Consumer: dead.Consumer, MessageID: dead.MessageID}}
 	}}
 	if err = h.fn(h.handling, dead); err != nil {

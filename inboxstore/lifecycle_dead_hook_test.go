@@ -15,15 +15,14 @@ import (
 func TestDeadHookDoesNotInheritStoreOptions(t *testing.T) {
 	store := NewMemory(uow.NewMemory())
 	var attempts int
-	ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{UUID: "order", Grace: time.Hour})
-	ctx = delivery.WithDeadHook(ctx, func(ctx context.Context, _ inbox.Dead) (err error) {
+	ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{UUID: "order", Grace: time.Hour, Hook: func(ctx context.Context, _ inbox.Dead) (err error) {
 		for range 2 {
 			if attempts, err = store.Fail(ctx, inbox.Failure{Consumer: "billing", MessageID: "refund"}); err != nil {
 				return err
 			}
 		}
 		return store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "refund"})
-	})
+	}})
 	require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "order"}))
 
 	refund, err := store.readCopy(t.Context(), inbox.Key{Consumer: "billing", MessageID: "refund"})

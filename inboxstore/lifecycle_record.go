@@ -27,12 +27,13 @@ const (
 // callOptions are the options of one call of Fail, Postpone, Behind or Bury.
 type callOptions struct {
 	delivery.Details
-	direct bool // the application has called the store, so Details is zero
+	direct bool // the application has called the store, which then runs no dead hook
 }
 
 // optionsOf returns the options of a call. Only exported methods use it.
 func optionsOf(ctx context.Context) callOptions {
 	details, ok := delivery.StoreOptionsIn[delivery.Details](ctx)
+	details.NoHook = details.NoHook || !ok
 	return callOptions{Details: details, direct: !ok}
 }
 

@@ -202,7 +202,7 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	if held != nil && !sameRows(held.store, m) {
 		return errors.Join(held.store.lifecycle().Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
 	}
-	hook, reserve, bury := newDeadHook(delivery.DeadHookIn(ctx), d, failed, opts), m.reserveUnhandled, m.buryUnhandled
+	hook, reserve, bury := newDeadHook(opts.DeadHook(ctx), d, failed, opts), m.reserveUnhandled, m.buryUnhandled
 	if held != nil && !held.retry {
 		reserve, bury = m.reserveAccepted, m.buryAccepted
 	}

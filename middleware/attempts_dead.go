@@ -75,10 +75,11 @@ func (e *executor) markDead(r identity.Record, attempts int, cause error, line l
 func (e *executor) bury(failed identity.Record, attempts int, counted bool, cause error, line logline.Error) error {
 	r := failed.ForDeadHook()
 	e.number.start(attempts) // the hook cannot read the count, which Bury deletes
-	r.Details.LimitHook = e.limitDeadHook
+	hook := e.deadHook()
+	r.Details.Hook, r.Details.NoHook, r.Details.LimitHook = hook, hook == nil, e.limitDeadHook
 	ctx, cancel := e.storeContext(r)
 	defer cancel()
-	err := e.store.Bury(e.withDeadHook(ctx), r.Dead(cause, attempts))
+	err := e.store.Bury(ctx, r.Dead(cause, attempts))
 	var hookErr delivery.DeadHookError
 	if errors.As(err, &hookErr) && hookErr.Committed {
 		logDeadHookCommittedAndFailed.Log(e.cfg.Logger, err, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
@@ -114,15 +115,15 @@ func (e *executor) reportDead(r identity.Record, attempts int, cause error, line
 	line.Log(e.cfg.Logger, cause, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "attempts": attempts}))
 }
 
-// withDeadHook returns the context in which Bury runs the hook.
-func (e *executor) withDeadHook(ctx context.Context) context.Context {
-	if e.spentHook {
-		return delivery.WithDeadHook(ctx, func(context.Context, inbox.Dead) error { return nil })
+// deadHook returns the hook that Bury runs, or nil.
+func (e *executor) deadHook() delivery.DeadHook {
+	switch {
+	case e.spentHook:
+		return func(context.Context, inbox.Dead) error { return nil }
+	case e.skipHook:
+		return nil
 	}
-	if e.skipHook {
-		return delivery.WithDeadHook(ctx, nil)
-	}
-	return delivery.WithDeadHook(ctx, delivery.DeadHook(e.cfg.OnDead))
+	return delivery.DeadHook(e.cfg.OnDead)
 }
 
 // limitDeadHook implements [delivery.Details.LimitHook]. Like a handler, the hook may query the pool

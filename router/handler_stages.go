@@ -184,7 +184,7 @@ func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	return cfg
 }
 
-// DeadHook returns the handler's dead hook, or nil. See [delivery.DeadHookIn].
+// DeadHook returns the handler's dead hook, or nil. See [delivery.Details.DeadHook].
 func (h *handler) DeadHook() delivery.DeadHook {
 	if hook := h.plan.spec.cfg.OnDead; hook != nil {
 		return delivery.DeadHook(hook)

@@ -20,24 +20,11 @@ type HookedHandler interface {
 	Isolation() sql.IsolationLevel
 }
 
-type deadHookKey struct{}
-
-// WithDeadHook returns a context in which Bury runs hook. A nil hook hides any hook of ctx.
-func WithDeadHook(ctx context.Context, hook DeadHook) context.Context {
-	return context.WithValue(ctx, deadHookKey{}, hook)
-}
-
-// DeadHookIn returns the hook that Bury must run, or nil. It returns nil if the application calls
-// Bury directly.
-//
-// The inbox subscriber calls Bury outside the middlewares, without [WithDeadHook]. The hook then
-// comes from the [Route.Handler] of the delivery.
-func DeadHookIn(ctx context.Context) DeadHook {
-	if hook, set := ctx.Value(deadHookKey{}).(DeadHook); set {
-		return hook
-	}
-	if _, internal := StoreOptionsIn[Details](ctx); !internal {
-		return nil
+// DeadHook returns the hook that Bury must run, or nil. The inbox subscriber calls Bury outside the
+// middlewares, without [Details.Hook]. The hook then comes from the [Route.Handler] of the delivery.
+func (d Details) DeadHook(ctx context.Context) DeadHook {
+	if d.Hook != nil || d.NoHook {
+		return d.Hook
 	}
 	if handler, ok := RouteIn(ctx).Handler.(HookedHandler); ok {
 		return handler.DeadHook()

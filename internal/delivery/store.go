@@ -45,6 +45,9 @@ type Details struct {
 	MessageID, FormerID string
 	// Uncounted makes Postpone leave the failure count and the history unchanged.
 	Uncounted bool
+	// Hook is the dead hook that Bury runs. NoHook is set if it runs none; see [Details.DeadHook].
+	Hook   DeadHook
+	NoHook bool
 	// LimitHook, if set, returns the context with which Bury begins a transaction that runs a dead
 	// hook, so that the transaction counts toward the pool's limit.
 	LimitHook func(context.Context) context.Context

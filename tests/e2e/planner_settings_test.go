@@ -88,11 +88,11 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 	}
 
 	hooked := false
-	ctx := hooks.WithDeadHook(t.Context(), func(ctx context.Context, _ inbox.Dead) error {
+	ctx := hooks.WithStoreOptions(t.Context(), hooks.Details{Hook: func(ctx context.Context, _ inbox.Dead) error {
 		hooked = true
 		check(ctx, "a message has died")
 		return nil
-	})
+	}})
 	require.NoError(t, in.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "failed", Attempts: 1}))
 	require.True(t, hooked)
 }
