@@ -41,7 +41,11 @@ func ExampleChain() {
 	})
 	ended := make(chan error)
 	go func() { ended <- router.Run(ctx) }()
-	<-router.Running()
+	select {
+	case <-router.Running():
+	case err := <-ended:
+		panic(err)
+	}
 
 	for range 2 {
 		if err := broker.Publish("orders_placed", message.NewMessage("order-1", nil)); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -133,7 +134,7 @@ func TestA6_TwoDeliveriesAtOnce(t *testing.T) {
 	}
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, stopped)
 	var want []string
 	for i := range 30 {
 		want = append(want, fmt.Sprint("m", i))

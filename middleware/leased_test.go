@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -182,8 +183,9 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 		require.NoError(t, err)
 		s := &source{out: make(chan *message.Message)}
 		r.AddHandler("consumer", "topic", s, "answers", refusing{t}, handler)
-		go func() { _ = r.Run(context.Background()) }()
-		<-r.Running()
+		stopped := make(chan error, 1)
+		go func() { stopped <- r.Run(context.Background()) }()
+		testutil.AwaitRunning(t, r, stopped)
 		defer func() { require.NoError(t, r.Close()) }()
 
 		require.False(t, s.deliver(t, "m1", "{}"))

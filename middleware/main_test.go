@@ -173,7 +173,7 @@ func start(t *testing.T, handler message.NoPublishHandlerFunc, chain ...message.
 	r.AddNoPublisherHandler("consumer", "topic", s, handler)
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, stopped)
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-stopped)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -210,7 +211,7 @@ func (s *stager) Stage(ctx context.Context, topic string, messages ...*message.M
 func runRouter(t *testing.T, r *message.Router) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, stopped)
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-stopped)

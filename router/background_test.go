@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -71,7 +72,7 @@ func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
 		defer func() { panicked <- recover() }()
 		_ = b.Run(t.Context())
 	}()
-	<-b.Running()
+	testutil.AwaitRunning(t, b, nil)
 	require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 		return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "1", nil))
 	}))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -290,7 +291,7 @@ func TestD5_SharedSubscriberIsClosedInTurn(t *testing.T) {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, ended)
 	require.NoError(t, r.Close())
 	require.NoError(t, <-ended)
 }

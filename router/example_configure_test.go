@@ -31,7 +31,11 @@ func ExampleConfigure() {
 	})
 	ended := make(chan error)
 	go func() { ended <- r.Run(context.Background()) }()
-	<-r.Running()
+	select {
+	case <-r.Running():
+	case err := <-ended:
+		panic(err)
+	}
 
 	for _, id := range []string{"message-1", "message-2"} {
 		msg := message.NewMessage(id, nil)

@@ -37,7 +37,11 @@ func Example_replay() {
 	})
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
-	<-r.Running()
+	select {
+	case <-r.Running():
+	case err := <-ended:
+		panic(err)
+	}
 
 	if err := broker.Publish("orders_placed", message.NewMessage("order-1", nil)); err != nil {
 		panic(err)

@@ -48,7 +48,11 @@ func Example() {
 	})
 	ended := make(chan error)
 	go func() { ended <- r.Run(context.Background()) }()
-	<-r.Running()
+	select {
+	case <-r.Running():
+	case err := <-ended:
+		panic(err)
+	}
 
 	for range 2 {
 		must(broker.Publish("orders_placed", message.NewMessage("message-1", []byte("order-1"))))

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -100,7 +101,7 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 				go func() { result <- b.Run(ctx) }()
 				notReady("has not started")
 				close(gate)
-				<-b.Running()
+				testutil.AwaitRunning(t, b, result)
 				require.NoError(t, b.Ready(t.Context()))
 
 				b.publish(t, "orders", "1")
@@ -155,7 +156,7 @@ func TestA25_FailedWorkerFailsLiveness(t *testing.T) {
 			c.Publisher = unpingedPublisher(func(*message.Message) error { panic("broken publisher") })
 		})
 		go func() { assert.Panics(t, func() { _ = b.Run(t.Context()) }) }()
-		<-b.Running()
+		testutil.AwaitRunning(t, b, nil)
 		appendToOutbox(t, b, 1)
 		time.Sleep(time.Minute)
 		require.ErrorContains(t, b.Live(), "a background worker has failed: forwarder: broken publisher")

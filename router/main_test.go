@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -70,11 +71,7 @@ func (b *bench) subscriber() message.Subscriber { return wrapped{b.broker} }
 func (b *bench) start(t *testing.T, ctx context.Context) (stopped func() error) {
 	result := make(chan error, 1)
 	go func() { result <- b.Run(ctx) }()
-	select {
-	case <-b.Running():
-	case err := <-result:
-		require.NoError(t, err, "the router did not start")
-	}
+	testutil.AwaitRunning(t, b, result)
 	return func() error {
 		select {
 		case err := <-result:

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -238,7 +239,7 @@ func TestB6_DefaultPauses(t *testing.T) {
 		})
 		ended := make(chan error, 1)
 		go func() { ended <- r.Run(context.Background()) }()
-		<-r.Running()
+		testutil.AwaitRunning(t, r, ended)
 		began := time.Now()
 		const messages = 1000
 		for i := range messages {

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -154,7 +155,7 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			r.AddConsumerHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{Batch: 100}), handler)
 			ran := make(chan error, 1)
 			go func() { ran <- r.Run(t.Context()) }()
-			<-r.Running()
+			testutil.AwaitRunning(t, r, ran)
 			return in, func() {
 				require.NoError(t, r.Close())
 				require.NoError(t, <-ran)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -120,7 +121,7 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	}
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, stopped)
 	first := []string{
 		"leased", "failed", "new", // by the broker
 		"accepted, leased", "accepted", "accepted, delayed", "accepted in order 1", "accepted in order 2", "accepted in order 3",

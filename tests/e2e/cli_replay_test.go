@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -67,7 +68,7 @@ func replayDeadLetter(t *testing.T, tool cli, db *sqlx.DB, d dialect.Dialect) {
 	})
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, stopped)
 	require.NoError(t, broker.Publish("orders", delivery(t.Context(), 0)))
 
 	type list struct {

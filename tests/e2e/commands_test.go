@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -83,7 +84,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 				require.NoError(t, processor.AddHandlers(handler))
 				stopped := make(chan error, 1)
 				go func() { stopped <- r.Run(t.Context()) }()
-				<-r.Running()
+				testutil.AwaitRunning(t, r, stopped)
 
 				command, err := commands.Marshaler.Marshal(&Transfer{ID: "bad"})
 				require.NoError(t, err)

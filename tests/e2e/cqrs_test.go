@@ -91,7 +91,7 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
-			<-r.Running()
+			testutil.AwaitRunning(t, r, stopped)
 			place := func(id string) {
 				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return bus.Publish(ctx, OrderPlaced{ID: id}) }, uow.Retry(100)))
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -71,7 +72,7 @@ func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 			require.NoError(t, err)
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
-			<-r.Running()
+			testutil.AwaitRunning(t, r, stopped)
 			require.NoError(t, r.Close())
 			require.NoError(t, <-stopped)
 			var logged []string

@@ -113,11 +113,7 @@ func running(t *testing.T, r interface {
 }) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
-	select {
-	case <-r.Running():
-	case err := <-stopped:
-		require.NoError(t, err)
-	}
+	testutil.AwaitRunning(t, r, stopped)
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-stopped)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -36,7 +37,7 @@ func TestD4_PoolOfOneRunsTheWholePath(t *testing.T) {
 			r.AddConsumerHandler("second", "middle", source, func(msg *message.Message) error { return effect(msg, "second") })
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
-			<-r.Running()
+			testutil.AwaitRunning(t, r, stopped)
 			for i := range messages {
 				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 					return outbox.Publisher().Publish("in", delivery(ctx, i))

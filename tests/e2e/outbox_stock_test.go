@@ -49,7 +49,7 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 	theirs, err := forwarder.NewForwarder(source, stock, nil, forwarder.Config{ForwarderTopic: "outbox"})
 	require.NoError(t, err)
 	go func() { stopped <- theirs.Run(ctx) }()
-	<-theirs.Running()
+	testutil.AwaitRunning(t, theirs, stopped)
 
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.New(work)

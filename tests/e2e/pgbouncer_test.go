@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -66,7 +67,7 @@ func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 			}
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
-			<-r.Running()
+			testutil.AwaitRunning(t, r, stopped)
 			var producers sync.WaitGroup
 			for p := range 4 {
 				producers.Go(func() {

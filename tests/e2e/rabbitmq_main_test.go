@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
@@ -67,11 +68,7 @@ func startRouter(t *testing.T, db *sqlx.DB, change func(*router.Config), add fun
 	add(r)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
-	select {
-	case <-r.Running():
-	case err := <-result:
-		require.NoError(t, err, "the router did not start")
-	}
+	testutil.AwaitRunning(t, r, result)
 	stopped := false
 	stop = func() {
 		if stopped {

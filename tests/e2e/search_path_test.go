@@ -94,7 +94,7 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 				}
 				stopped := make(chan error, 1)
 				go func() { stopped <- r.Run(t.Context()) }()
-				<-r.Running()
+				testutil.AwaitRunning(t, r, stopped)
 				require.Eventually(t, func() bool { return distinct(broker.sights()) == 4*2*3 }, wait, time.Millisecond, "lost=1: staged where no forwarder looks")
 				require.NoError(t, r.Close())
 				require.NoError(t, <-stopped)

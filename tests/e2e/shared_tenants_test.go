@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -47,7 +48,7 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 	})
 	ran := make(chan error, 1)
 	go func() { ran <- r.Run(t.Context()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, ran)
 	want := map[string][]string{}
 	var sent []*message.Message
 	for i := range 60 { // most of them share a transaction

@@ -19,6 +19,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -137,7 +138,7 @@ func handleAccepted(t *testing.T, db *sqlx.DB, d dialect.Dialect, consumer strin
 	r.AddConsumerHandler(consumer, "events", subscriber, func(msg *message.Message) error { return effect(msg, consumer) })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, ended)
 	return sync.OnceFunc(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-ended)

@@ -61,7 +61,11 @@ func Example() {
 	})
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
-	<-r.Running()
+	select {
+	case <-r.Running():
+	case err := <-ended:
+		panic(err)
+	}
 
 	place := func(order string, fault error) error {
 		return work.Do(ctx, func(ctx context.Context) error {

@@ -190,11 +190,7 @@ func (s site) consumeWith(t *testing.T, db wmsql.Beginner, beginner uow.Beginner
 func run(t *testing.T, r *router.Router) (stop func()) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
-	select {
-	case <-r.Running():
-	case err := <-stopped:
-		require.NoError(t, err)
-	}
+	testutil.AwaitRunning(t, r, stopped)
 	ended := false
 	stop = func() {
 		if !ended {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -52,7 +53,7 @@ func TestA4_SubscriberOfV3OnTheRouter(t *testing.T) {
 	})
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, stopped)
 	require.NoError(t, ours.Publish(topic, message.NewMessage("again", nil)))
 	require.Equal(t, "again", receive(t, handled).UUID)
 	require.NoError(t, ours.Publish(topic, message.NewMessage("first", nil)))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -47,11 +48,7 @@ func (b cancelBroker) deliver(t *testing.T, messages ...*message.Message) {
 func cancelRunRouter(t *testing.T, r *router.Router) {
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.WithoutCancel(t.Context())) }()
-	select {
-	case <-r.Running():
-	case err := <-ended:
-		require.FailNow(t, "the router did not start", "%v", err)
-	}
+	testutil.AwaitRunning(t, r, ended)
 	t.Cleanup(func() { require.NoError(t, errors.Join(r.Close(), <-ended)) })
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -237,7 +238,7 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 		})
 		ended := make(chan error)
 		go func() { ended <- r.Run(t.Context()) }()
-		<-r.Running()
+		testutil.AwaitRunning(t, r, ended)
 		for outcome := range results {
 			f.accept("accepted "+outcome, "", 0)
 			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, <-erased)

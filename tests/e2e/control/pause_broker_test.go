@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -158,11 +159,7 @@ func startPauseRouterWith(t *testing.T, cfg router.Config, add func(*router.Rout
 	add(r)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
-	select {
-	case <-r.Running():
-	case err := <-result:
-		require.FailNow(t, "the router did not start", "%v", err)
-	}
+	testutil.AwaitRunning(t, r, result)
 	stop := sync.OnceFunc(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-result)

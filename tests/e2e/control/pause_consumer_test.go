@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -302,7 +303,7 @@ func startPauseChain(t *testing.T, s stores, subscriber message.Subscriber, topi
 	var running sync.WaitGroup
 	running.Go(func() { assert.NoError(t, r.Run(ctx)) })
 	t.Cleanup(func() { cancel(); running.Wait() })
-	<-r.Running()
+	testutil.AwaitRunning(t, r, nil)
 }
 
 func TestF1_ChainObeysAPause(t *testing.T) {

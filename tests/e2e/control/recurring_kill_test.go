@@ -1,7 +1,6 @@
 package control_test
 
 import (
-	"context"
 	"database/sql"
 	"io"
 	"math/rand/v2"
@@ -117,9 +116,7 @@ func recurringReplica(t *testing.T, dsn string) {
 	topicRun(t, r.Run)
 	// GoChannel drops messages until the handler has subscribed, so the forwarder starts later.
 	forwarder := topicForwarder(t, s.outbox, broker, outboxstore.ForwarderConfig{Lease: time.Second, Poll: 100 * time.Millisecond, DeleteForwarded: true})
-	topicRun(t, func(ctx context.Context) error {
-		<-r.Running()
-		return forwarder.Run(ctx)
-	})
+	testutil.AwaitRunning(t, r, nil)
+	topicRun(t, forwarder.Run)
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -32,11 +33,7 @@ func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []wate
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
-	select {
-	case <-r.Running():
-	case err := <-ended:
-		t.Fatalf("the router did not start: %v", err)
-	}
+	testutil.AwaitRunning(t, r, ended)
 	cancel()
 	require.NoError(t, <-ended)
 	for _, line := range append(logger.Captured()[watermill.InfoLogLevel], logger.Captured()[watermill.ErrorLogLevel]...) {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -144,11 +145,7 @@ func startService(t *testing.T, work *uow.UnitOfWork, poll time.Duration) *servi
 func run(t *testing.T, r *router.Router) (stop func()) {
 	done := make(chan error, 1)
 	go func() { done <- r.Run(context.Background()) }()
-	select {
-	case <-r.Running():
-	case err := <-done:
-		require.FailNow(t, "the router did not start", "%v", err)
-	}
+	testutil.AwaitRunning(t, r, done)
 	stop = sync.OnceFunc(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-done)

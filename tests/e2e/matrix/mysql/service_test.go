@@ -22,6 +22,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -113,11 +114,7 @@ func (s service) run(t *testing.T, b *broker, cfg router.SubscriberConfig, handl
 	r.AddConsumerHandler("billing", "orders", router.Configure(router.Parallel(b, 4), cfg), handle)
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
-	select {
-	case <-r.Running():
-	case err := <-ended:
-		t.Fatalf("the router did not start: %v", err)
-	}
+	testutil.AwaitRunning(t, r, ended)
 	t.Cleanup(func() {
 		assert.Empty(t, ended, "the router stopped")
 		assert.NoError(t, r.Close())

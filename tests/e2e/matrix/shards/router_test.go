@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -55,11 +56,7 @@ func (s *shard) run(t *testing.T, config router.SubscriberConfig, handler messag
 	r.AddHandler("billing", "orders", router.Configure(broker, config), "receipts", nil, handler)
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
-	select {
-	case <-r.Running():
-	case err := <-stopped:
-		require.FailNow(t, "the router did not start", "%v", err)
-	}
+	testutil.AwaitRunning(t, r, stopped)
 	t.Cleanup(func() {
 		assert.NoError(t, r.Close())
 		assert.NoError(t, <-stopped)
