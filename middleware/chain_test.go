@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -161,7 +162,7 @@ func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 			return effect(msg)
 		})
 		for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) {
-			c.DeadLetterTopic, c.DeadLetterPublisher, c.Policy.Longest = "dead", forbidden{t}, time.Hour
+			c.DeadLetterTopic, c.DeadLetterPublisher, c.Policy.Longest = "dead", fake.Forbidden(t), time.Hour
 		})) {
 			handler = m(handler)
 		}

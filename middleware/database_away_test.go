@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -91,7 +92,7 @@ func TestA19_DatabaseThatIsAwayIsWaitedFor(t *testing.T) {
 			f.fault = fault
 			f.begin.Store(7)
 			s := start(t, effect, b.fullChain(t, func(c *middleware.ChainConfig) {
-				c.Retry.Interval, c.DeadLetterTopic, c.DeadLetterPublisher = time.Hour, "dead", forbidden{t}
+				c.Retry.Interval, c.DeadLetterTopic, c.DeadLetterPublisher = time.Hour, "dead", fake.Forbidden(t)
 			})...)
 			require.True(t, s.deliver(t, "m", ""))
 			require.Equal(t, int32(8), f.begun.Load())

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -164,7 +165,7 @@ func TestA4_InFlightGoesBackToTheBroker(t *testing.T) {
 	b.uowCfg.Closing = closing
 	tries := 0
 	retry := wm.Retry{MaxRetries: 5, InitialInterval: time.Hour, ShouldRetry: middleware.ShouldRetry}
-	poison, err := wm.PoisonQueueWithFilter(forbidden{t}, "poison", middleware.ShouldDeadLetter)
+	poison, err := wm.PoisonQueueWithFilter(fake.Forbidden(t), "poison", middleware.ShouldDeadLetter)
 	require.NoError(t, err)
 	count := func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { tries++; return next(msg) }
@@ -175,15 +176,6 @@ func TestA4_InFlightGoesBackToTheBroker(t *testing.T) {
 	require.Equal(t, 1, tries)
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.in_flight": 1})
 }
-
-// forbidden is a publisher that nothing may reach.
-type forbidden struct{ t *testing.T }
-
-func (p forbidden) Publish(string, ...*message.Message) error {
-	p.t.Error("the message was dead-lettered")
-	return nil
-}
-func (forbidden) Close() error { return nil }
 
 func TestA12_WrongOrderIsLoud(t *testing.T) {
 	b := newBench(t)

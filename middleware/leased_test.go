@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -182,7 +183,7 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 		r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
 		require.NoError(t, err)
 		s := &source{out: make(chan *message.Message)}
-		r.AddHandler("consumer", "topic", s, "answers", refusing{t}, handler)
+		r.AddHandler("consumer", "topic", s, "answers", fake.Forbidden(t), handler)
 		stopped := make(chan error, 1)
 		go func() { stopped <- r.Run(context.Background()) }()
 		testutil.AwaitRunning(t, r, stopped)
@@ -199,16 +200,6 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 		require.ErrorIs(t, err, uow.ErrEnded, "the handler's context is over")
 	})
 }
-
-// refusing is a publisher that nothing may reach.
-type refusing struct{ t *testing.T }
-
-func (r refusing) Publish(string, ...*message.Message) error {
-	r.t.Error("published past the outbox")
-	return nil
-}
-
-func (refusing) Close() error { return nil }
 
 // A15: an accepted message is held by its subscriber's own lease and completed by its claim.
 func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {

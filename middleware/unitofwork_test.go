@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -160,7 +161,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	require.NoError(t, err)
 	s := &source{out: make(chan *message.Message)}
 	r.AddMiddleware(b.chain(outbox)...) // outbox belongs inside: here it finds no transaction
-	r.AddHandler("handler", "topic", s, "published", forbidden{t}, returns)
+	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), returns)
 	runRouter(t, r)
 	stage.err = nil
 	require.False(t, s.deliver(t, "outside", ""), "staged without a transaction")
@@ -169,7 +170,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	require.NoError(t, err)
 	s = &source{out: make(chan *message.Message)}
 	r.AddMiddleware(append(b.chain(), outbox)...)
-	r.AddHandler("handler", "topic", s, "published", forbidden{t}, wm.Timeout(wait)(returns)) // which leaves a context that has ended
+	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), wm.Timeout(wait)(returns)) // which leaves a context that has ended
 	runRouter(t, r)
 	stage.err = errPlanned
 	require.False(t, s.deliver(t, "m", ""), "what cannot be staged must not be committed")

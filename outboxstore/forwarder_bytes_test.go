@@ -12,21 +12,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// gatedPublisher blocks messages that have a payload until the channel is closed.
-type gatedPublisher chan struct{}
-
-func (g gatedPublisher) Publish(_ string, messages ...*message.Message) error {
-	if len(messages[0].Payload) > 0 {
-		<-g
-	}
-	return nil
-}
-
-func (gatedPublisher) Close() error { return nil }
 
 // The fake clock never advances here, so a forwarder that sleeps between claims fails the test.
 func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
@@ -42,12 +31,18 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				store, gate := outboxstore.NewMemory(uow.NewMemory()), make(gatedPublisher)
+				store, gate := outboxstore.NewMemory(uow.NewMemory()), make(chan struct{})
+				publisher := &fake.Publisher{Before: func(msg *message.Message) error {
+					if len(msg.Payload) > 0 {
+						<-gate
+					}
+					return nil
+				}}
 				for i, size := range c.payloads {
 					_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "files", Message: message.NewMessage(strconv.Itoa(i), make([]byte, size))})
 					require.NoError(t, err)
 				}
-				f, err := outboxstore.NewForwarder(store, gate, outboxstore.ForwarderConfig{BatchBytes: c.batchBytes, Workers: 1, Poll: time.Hour})
+				f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{BatchBytes: c.batchBytes, Workers: 1, Poll: time.Hour})
 				require.NoError(t, err)
 				ctx, stop := context.WithCancel(t.Context())
 				done := make(chan error)
@@ -70,6 +65,6 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 }
 
 func TestD4_NegativeBatchBytesIsRejected(t *testing.T) {
-	_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), make(gatedPublisher), outboxstore.ForwarderConfig{BatchBytes: -1})
+	_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), &fake.Publisher{}, outboxstore.ForwarderConfig{BatchBytes: -1})
 	require.ErrorContains(t, err, "ForwarderConfig.BatchBytes must not be negative, got -1; use 0 for the default")
 }

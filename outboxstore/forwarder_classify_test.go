@@ -12,6 +12,7 @@ import (
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 )
@@ -78,7 +79,7 @@ func TestC6_Classify(t *testing.T) {
 func TestC10_ClassifyIsSkippedForAnInterruptedPublish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newPartialOutage(t, nil)
-		o.publisher = publisherFunc(func(_ string, messages ...*message.Message) error {
+		o.publisher = fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			<-messages[0].Context().Done()
 			return errors.New("the client is closing")
 		})
@@ -94,7 +95,7 @@ func TestC7_PublisherReadsTheOrderingKey(t *testing.T) {
 	o, keys := newPartialOutage(t, nil), map[string]string{}
 	o.add("orders", "order-1", "keyed")
 	o.add("orders", "", "unkeyed")
-	forwarder, err := outboxstore.NewForwarder(o.store, publisherFunc(func(topic string, messages ...*message.Message) error {
+	forwarder, err := outboxstore.NewForwarder(o.store, fake.PublisherFunc(func(topic string, messages ...*message.Message) error {
 		keys[messages[0].UUID] = outboxstore.FromMessage(topic, messages[0]).OrderingKey
 		return nil
 	}), outboxstore.ForwarderConfig{})
@@ -108,7 +109,7 @@ func TestC12_DeadCounterIncludesPanics(t *testing.T) {
 	for limit, want := range map[int]int64{1: 1, 2: 0} {
 		o, reader := newPartialOutage(t, nil), sdkmetric.NewManualReader()
 		o.addBad(1)
-		forwarder, err := outboxstore.NewForwarder(o.store, publisherFunc(func(string, ...*message.Message) error { panic("bug") }),
+		forwarder, err := outboxstore.NewForwarder(o.store, fake.PublisherFunc(func(string, ...*message.Message) error { panic("bug") }),
 			outboxstore.ForwarderConfig{MaxRejections: limit, MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))})
 		require.NoError(t, err)
 		require.Panics(t, func() { _, _ = forwarder.RunOnce(t.Context()) })

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -160,7 +161,7 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.Len(t, publisher.got, 1, "the rows of two keys hold up all others")
 
-		other, err := outboxstore.NewForwarder(source, publisherFunc(func(string, ...*message.Message) error { return nil }), outboxstore.ForwarderConfig{})
+		other, err := outboxstore.NewForwarder(source, fake.PublisherFunc(func(string, ...*message.Message) error { return nil }), outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
 		published := 0
 		first.paused.Store(true) // otherwise it may win every race for an expired lease
@@ -193,7 +194,7 @@ func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 		work := uow.NewMemory()
 		source := lossy{outboxstore.NewMemory(work)}
 		release := make(chan struct{})
-		publisher := publisherFunc(func(string, ...*message.Message) error { <-release; return nil })
+		publisher := fake.PublisherFunc(func(string, ...*message.Message) error { <-release; return nil })
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Batch: 5, Workers: 1})
 		require.NoError(t, err)
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {

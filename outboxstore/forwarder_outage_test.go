@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -25,7 +26,7 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 		work := uow.NewMemory()
 		source := outboxstore.NewMemory(work)
 		var cuts, published atomic.Int32
-		publisher := publisherFunc(func(_ string, messages ...*message.Message) error {
+		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			before := cuts.Load()
 			time.Sleep(time.Millisecond)
 			if messages[0].UUID == "0" {
@@ -67,7 +68,7 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			work := uow.NewMemory()
 			source := outboxstore.NewMemory(work)
-			publisher := publisherFunc(func(string, ...*message.Message) error { return outboxstore.Unavailable(errors.New("no route")) })
+			publisher := fake.PublisherFunc(func(string, ...*message.Message) error { return outboxstore.Unavailable(errors.New("no route")) })
 			forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 			require.NoError(t, err)
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -97,7 +98,7 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 func TestC5_LogCountsTheRefusal(t *testing.T) {
 	work := uow.NewMemory()
 	source, log := outboxstore.NewMemory(work), testlog.New()
-	publisher := publisherFunc(func(string, ...*message.Message) error { return outboxstore.Rejected(errors.New("no")) })
+	publisher := fake.PublisherFunc(func(string, ...*message.Message) error { return outboxstore.Rejected(errors.New("no")) })
 	forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{MaxRejections: 1, Logger: log})
 	require.NoError(t, err)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -115,7 +116,7 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 			work := uow.NewMemory()
 			source := outboxstore.NewMemory(work)
 			published := make(chan time.Time, 1)
-			publisher := publisherFunc(func(_ string, messages ...*message.Message) error {
+			publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 				if messages[0].UUID != "good" {
 					return errors.New("no")
 				}
@@ -149,7 +150,7 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 		work := uow.NewMemory()
 		source := outboxstore.NewMemory(work)
 		begun := make(chan bool)
-		publisher := publisherFunc(func(_ string, messages ...*message.Message) error {
+		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			if messages[0].UUID == "first" {
 				return nil
 			}
@@ -185,7 +186,7 @@ func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
 		work, recovery := uow.NewMemory(), time.Now().Add(15*time.Second)
 		source := outboxstore.NewMemory(work)
 		var published atomic.Int32
-		publisher := publisherFunc(func(string, ...*message.Message) error {
+		publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
 			if time.Now().Before(recovery) {
 				return errors.New("connection refused")
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -34,13 +35,6 @@ func (r *refused) Reject(ctx context.Context, rejections []outboxstore.Rejection
 	return r.Memory.Reject(ctx, rejections)
 }
 
-type refusing struct{}
-
-func (refusing) Publish(string, ...*message.Message) error {
-	return outboxstore.Rejected(errors.New("no"))
-}
-func (refusing) Close() error { return nil }
-
 // C5: the pause after a refusal doubles up to its bound and stays there: no number of refusals makes it
 // overflow into none at all.
 func TestC5_PauseAfterARefusalIsBounded(t *testing.T) {
@@ -51,7 +45,7 @@ func TestC5_PauseAfterARefusalIsBounded(t *testing.T) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			return source.Publisher().Publish("t", message.NewMessageWithContext(ctx, "m", nil))
 		}))
-		forwarder, err := outboxstore.NewForwarder(source, refusing{}, outboxstore.ForwarderConfig{MinRetry: low, MaxRetry: high})
+		forwarder, err := outboxstore.NewForwarder(source, fake.Failing(outboxstore.Rejected(errors.New("no"))), outboxstore.ForwarderConfig{MinRetry: low, MaxRetry: high})
 		require.NoError(t, err)
 		_, err = forwarder.RunOnce(t.Context())
 		require.NoError(t, err)

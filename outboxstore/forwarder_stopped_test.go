@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -36,7 +37,7 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 		work := uow.NewMemory()
 		source := stopped{away{&counting{Memory: outboxstore.NewMemory(work)}}}
 		claimsWhenPublished := make(chan int32, 1)
-		publisher := publisherFunc(func(string, ...*message.Message) error {
+		publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
 			claimsWhenPublished <- source.claims.Load()
 			return nil
 		})
@@ -54,20 +55,13 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 	})
 }
 
-type publisherFunc func(topic string, messages ...*message.Message) error
-
-func (f publisherFunc) Publish(topic string, messages ...*message.Message) error {
-	return f(topic, messages...)
-}
-func (publisherFunc) Close() error { return nil }
-
 // C6: a publisher that ends with the process says so in words of its own, and before the drain does. That is no refusal.
 func TestC6_PublisherThatEndsWithTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
 		store := outboxstore.NewMemory(work)
 		ctx, cancel := context.WithCancel(t.Context())
-		forwarder, err := outboxstore.NewForwarder(store, publisherFunc(func(_ string, messages ...*message.Message) error {
+		forwarder, err := outboxstore.NewForwarder(store, fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			if messages[0].UUID == "fast" {
 				time.Sleep(1500 * time.Millisecond)
 				return nil

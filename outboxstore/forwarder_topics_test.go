@@ -12,20 +12,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// idPublisher sends the ID of each message to the channel.
-type idPublisher chan string
-
-func (p idPublisher) Publish(_ string, messages ...*message.Message) error {
-	p <- messages[0].UUID
-	return nil
-}
-
-func (idPublisher) Close() error { return nil }
 
 func TestC13_FilterIsValidated(t *testing.T) {
 	for filter, want := range map[outboxstore.TopicFilter]string{
@@ -36,7 +27,7 @@ func TestC13_FilterIsValidated(t *testing.T) {
 		outboxstore.ExceptTopics(strings.Repeat("a", 256)): "at most 255",
 		outboxstore.ExceptTopics("*"):                      "excludes every topic",
 	} {
-		_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), idPublisher(nil), outboxstore.ForwarderConfig{Topics: filter})
+		_, err := outboxstore.NewForwarder(outboxstore.NewMemory(uow.NewMemory()), fake.Sink(nil), outboxstore.ForwarderConfig{Topics: filter})
 		require.ErrorContains(t, err, "ForwarderConfig.Topics")
 		require.ErrorContains(t, err, want)
 	}
@@ -53,7 +44,7 @@ func (s filterless) Claim(_ context.Context, request outboxstore.ClaimRequest) (
 
 func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, log, published := outboxstore.NewMemory(uow.NewMemory()), testlog.New(), make(idPublisher, 10)
+		store, log, published := outboxstore.NewMemory(uow.NewMemory()), testlog.New(), make(fake.Sink, 10)
 		_, err := store.AppendOwn(t.Context(),
 			outboxstore.Envelope{Topic: "theirs", OrderingKey: "k", Message: message.NewMessage("excluded", nil)},
 			outboxstore.Envelope{Topic: "ours", OrderingKey: "k", Message: message.NewMessage("blocked", nil)},
@@ -67,7 +58,7 @@ func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 		require.NoError(t, f.Run(ctx))
 
 		require.Len(t, published, 1)
-		require.Equal(t, "free", <-published)
+		require.Equal(t, "free", (<-published).UUID)
 		require.Equal(t, 1, log.Count("info", "outbox_filter_ignored", "theirs"))
 		rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Pending})
 		require.NoError(t, err)
@@ -82,7 +73,7 @@ func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 
 func TestC9_CommitWakesEveryForwarderOfAWrappedStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, published := outboxstore.NewMemory(uow.NewMemory()), make(idPublisher, 10)
+		store, published := outboxstore.NewMemory(uow.NewMemory()), make(fake.Sink, 10)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()

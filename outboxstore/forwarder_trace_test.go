@@ -13,18 +13,13 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// keep is a publisher that keeps what it gets.
-type keep struct{ got []*message.Message }
-
-func (k *keep) Publish(_ string, messages ...*message.Message) error {
-	k.got = append(k.got, messages...)
-	return nil
-}
-func (*keep) Close() error { return nil }
+// localPublisher is declared here because spans are attributed to the package of the publisher's type.
+type localPublisher struct{ fake.Publisher }
 
 // C12: the producer's trace context travels in the metadata and is the parent of the publish span;
 // neither payload nor receipt is in it.
@@ -44,13 +39,13 @@ func TestC12_TraceOfTheProducer(t *testing.T) {
 	}))
 	producer.End()
 
-	publisher := &keep{}
+	publisher := &localPublisher{}
 	forwarder, err := outboxstore.NewForwarder(outbox, publisher, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 	n, err := forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
-	require.Contains(t, publisher.got[0].Metadata["traceparent"], producer.SpanContext().TraceID().String())
+	require.Contains(t, publisher.Messages()[0].Metadata["traceparent"], producer.SpanContext().TraceID().String())
 
 	ended := spans.Ended()
 	publish := ended[len(ended)-1]

@@ -11,6 +11,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -30,7 +31,7 @@ func TestD4_ScopeOfAnOutbox(t *testing.T) {
 	require.ErrorContains(t, work.Do(t.Context(), func(ctx context.Context) error {
 		return billing.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "1", nil))
 	}), remedy)
-	_, err = outboxstore.NewForwarder(billing, &keep{}, outboxstore.ForwarderConfig{})
+	_, err = outboxstore.NewForwarder(billing, &fake.Publisher{}, outboxstore.ForwarderConfig{})
 	require.ErrorContains(t, err, remedy)
 	require.NoError(t, outbox.Validate(), "the outbox itself is as before")
 }

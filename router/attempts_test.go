@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -98,16 +99,10 @@ func requireDeadAtOnce(t *testing.T, failure error) {
 	require.EqualValues(t, 1, tries.Load())
 }
 
-// refusing is a publisher that takes nothing.
-type refusing struct{}
-
-func (refusing) Publish(string, ...*message.Message) error { return errHopeless }
-func (refusing) Close() error                              { return nil }
-
 // B6: what the dead-letter topic does not take does not come back for ever.
 func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
-		c.DeadLetter, c.Retry.MaxAttempts = router.DeadLetter{Topic: "dead", Publisher: refusing{}}, 5
+		c.DeadLetter, c.Retry.MaxAttempts = router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}, 5
 	})
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
 	stopped := b.start(t, t.Context())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -59,14 +60,11 @@ func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-type panickingPublisher struct{}
-
-func (panickingPublisher) Publish(string, ...*message.Message) error { panic("publisher") }
-func (panickingPublisher) Close() error                              { return nil }
-
 // C10: the panic of a publisher ends the router and goes on in the goroutine of Run.
 func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
-	b := newBench(t, func(c *router.Config) { c.Publisher = panickingPublisher{} })
+	b := newBench(t, func(c *router.Config) {
+		c.Publisher = &fake.Publisher{Before: func(*message.Message) error { panic("publisher") }}
+	})
 	panicked := make(chan any, 1)
 	go func() {
 		defer func() { panicked <- recover() }()

@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
@@ -18,7 +19,7 @@ func TestA3_A10_BatchHandler(t *testing.T) {
 	in := make(chan *message.Message)
 	b := newBench(t)
 	calls := make(chan []string, 10)
-	sub := router.Configure(channelSubscriber(in), router.SubscriberConfig{Consumer: "billing"})
+	sub := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Consumer: "billing"})
 	b.AddBatchHandler("batch", "in", sub, router.BatchConfig{MaxMessages: 5, Wait: wait, PublishTopic: "out"},
 		func(_ context.Context, messages []*message.Message) (produced []*message.Message, err error) {
 			var ids []string
@@ -60,7 +61,7 @@ func TestA3_A10_BatchHandler(t *testing.T) {
 func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 	in := make(chan *message.Message)
 	b := newBench(t, func(c *router.Config) { c.Retry = router.Retry{Tries: 2, Interval: time.Millisecond, MaxAttempts: 5} })
-	b.AddBatchHandler("batch", "in", channelSubscriber(in), router.BatchConfig{Wait: time.Hour},
+	b.AddBatchHandler("batch", "in", fake.Subscriber(in), router.BatchConfig{Wait: time.Hour},
 		func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 			for _, msg := range messages {
 				if msg.UUID == "poison" {
@@ -129,7 +130,7 @@ type around struct {
 
 func (a around) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	a.subscribed <- true
-	return channelSubscriber(a.in).Subscribe(ctx, topic)
+	return fake.Subscriber(a.in).Subscribe(ctx, topic)
 }
 
 func (around) Close() error { return nil }

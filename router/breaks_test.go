@@ -14,27 +14,17 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 var errPlanned = errors.New("planned failure")
 
-// published keeps what is published.
-type published chan *message.Message
-
-func (p published) Publish(_ string, messages ...*message.Message) error {
-	for _, msg := range messages {
-		p <- msg
-	}
-	return nil
-}
-func (published) Close() error { return nil }
-
 // A19, A20: a delivery that the close timeout ends while it waits for its next try is given back.
 func TestA19_A20_CloseDuringAPauseDeadLettersNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
-		dead := make(published, 1)
+		dead := make(fake.Sink, 1)
 		b := newBench(t, func(c *router.Config) {
 			c.CloseTimeout = 50 * time.Millisecond
 			c.Retry = router.Retry{Tries: 2, Interval: 30 * time.Second, MaxInterval: 30 * time.Second}
@@ -64,7 +54,7 @@ func TestA14_NameOfAnEmbeddedHandlerIsTaken(t *testing.T) {
 // A12: the inner middlewares are next to the handler, also when it is added while the router runs
 // and brings a middleware of its own that swallows errors.
 func TestA12_HandlerAddedWhileRunning(t *testing.T) {
-	poison := make(published, 1)
+	poison := make(fake.Sink, 1)
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
@@ -194,24 +184,16 @@ func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// endless never ends its subscription.
-type endless struct{ in chan *message.Message }
-
-func (e endless) Subscribe(context.Context, string) (<-chan *message.Message, error) {
-	return e.in, nil
-}
-func (endless) Close() error { return nil }
-
 // A20: one close timeout, whatever a subscriber does.
 func TestA20_SubscriberThatDoesNotEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
-		sub := endless{make(chan *message.Message)}
+		sub := make(fake.ManualSubscription)
 		b.AddConsumerHandler("h", "in", sub, nothing)
 		stopped := b.start(t, t.Context())
 		require.NoError(t, b.Close())
 		require.ErrorContains(t, stopped(), "did not end its subscription")
-		close(sub.in)
+		close(sub)
 	})
 }
 

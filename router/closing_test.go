@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -116,7 +117,7 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 			<-msg.Context().Done()
 			return msg.Context().Err()
 		}
-		b.AddConsumerHandler("many", "in", channelSubscriber(in), stuck)
+		b.AddConsumerHandler("many", "in", fake.Subscriber(in), stuck)
 		b.AddConsumerHandler("one", "one", b.subscriber(), stuck)
 		stopped := b.start(t, t.Context())
 		b.publish(t, "one", "single")
@@ -187,7 +188,7 @@ func TestA11_PhantomIsNacked(t *testing.T) {
 	in := make(chan *message.Message)
 	b := newBench(t)
 	seen := make(chan string, 2)
-	b.AddConsumerHandler("h", "in", channelSubscriber(in), func(msg *message.Message) error {
+	b.AddConsumerHandler("h", "in", fake.Subscriber(in), func(msg *message.Message) error {
 		seen <- msg.UUID
 		return nil
 	})
@@ -203,27 +204,6 @@ func TestA11_PhantomIsNacked(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 1, purged, "only the real message has a row")
 }
-
-// channelSubscriber yields what a test sends.
-type channelSubscriber chan *message.Message
-
-func (c channelSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		for {
-			select {
-			case msg := <-c:
-				out <- msg
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return out, nil
-}
-
-func (channelSubscriber) Close() error { return nil }
 
 type unwritableInbox struct{ router.Inbox }
 

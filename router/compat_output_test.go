@@ -3,7 +3,6 @@ package router_test
 import (
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,27 +11,11 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-// payloadLog is a publisher that records payloads.
-type payloadLog struct {
-	mu       sync.Mutex
-	payloads []string
-}
-
-func (p *payloadLog) Close() error { return nil }
-
-func (p *payloadLog) Publish(_ string, messages ...*message.Message) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, msg := range messages {
-		p.payloads = append(p.payloads, string(msg.Payload))
-	}
-	return nil
-}
 
 // The handler's publisher receives the messages that a middleware adds, and none that it derives from
 // the committed messages.
@@ -54,7 +37,7 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, direct, runs := newBench(t), new(payloadLog), 0
+				b, direct, runs := newBench(t), &fake.Publisher{}, 0
 				b.AddHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: router.Off}), "out", direct, func(*message.Message) ([]*message.Message, error) {
 					runs++
 					return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
@@ -65,7 +48,8 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 					}
 				})
 				require.Equal(t, []string{"returned"}, slices.Collect(maps.Keys(b.outgoing(t, message.NewMessage("1", nil)))))
-				require.Equal(t, []string{"added"}, direct.payloads)
+				require.Len(t, direct.Messages(), 1)
+				require.Equal(t, "added", string(direct.Messages()[0].Payload))
 				require.Equal(t, 1, runs)
 			})
 		})
@@ -79,7 +63,7 @@ func returnsMessage(*message.Message) ([]*message.Message, error) {
 // The outbox could not store the added message, and the deduplicator would drop a retry.
 func TestA10_AddedMessageSurvivesADeduplicator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, direct := newBench(t), new(payloadLog)
+		b, direct := newBench(t), &fake.Publisher{}
 		var seen atomic.Bool
 		b.AddHandler("h", "in", b.subscriber(), "out", direct, returnsMessage).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -91,7 +75,7 @@ func TestA10_AddedMessageSurvivesADeduplicator(t *testing.T) {
 			}
 		})
 		require.Len(t, b.outgoing(t, message.NewMessage("1", nil)), 1)
-		require.Len(t, direct.payloads, 1)
+		require.Len(t, direct.Messages(), 1)
 	})
 }
 

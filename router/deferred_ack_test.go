@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -23,7 +24,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 			in, acked, settled := make(chan *message.Message), make(chan bool, 4), make(chan bool, 4)
 			runs := 0
 			var msg *message.Message
-			b.AddHandler("h", "in", channelSubscriber(in), "out", b.broker, func(own *message.Message) ([]*message.Message, error) {
+			b.AddHandler("h", "in", fake.Subscriber(in), "out", b.broker, func(own *message.Message) ([]*message.Message, error) {
 				if runs++; runs < 3 {
 					answer(own)
 				}
@@ -104,7 +105,7 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 func TestC2_MessageThatIsHandedOnKeepsItsDetails(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Publisher = nil })
 	in := make(chan *message.Message)
-	b.AddHandler("h", "in", channelSubscriber(in), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+	b.AddHandler("h", "in", fake.Subscriber(in), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 		return []*message.Message{msg}, nil
 	})
 	stopped := b.start(t, t.Context())

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -23,7 +24,7 @@ func TestC5_ForwarderWaitsForTheHandlers(t *testing.T) {
 				_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "timeouts", Message: message.NewMessage("a", nil)})
 				require.NoError(t, err)
 				var runs atomic.Int64
-				b.AddConsumerHandler("expire", "timeouts", closureSubscriber(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+				b.AddConsumerHandler("expire", "timeouts", fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
 					if time.Sleep(10 * time.Second); failure != nil {
 						return nil, failure
 					}

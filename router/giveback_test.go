@@ -9,13 +9,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // parting is a subscriber whose nack sends a message away for good, unless it is given back.
 type parting struct {
-	channelSubscriber
+	fake.Subscriber
 	back chan string
 }
 
@@ -84,7 +85,7 @@ func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	b := newBench(t)
 	b.occupy(t, "c", "kept from it")
 	in, back := make(chan *message.Message), make(chan string, 1)
-	configured := router.Configure(channelSubscriber(in), router.SubscriberConfig{Consumer: "c"})
+	configured := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Consumer: "c"})
 	b.AddConsumerHandler("h", "in", partingAround{configured, back}, nothing)
 	stopped := b.start(t, t.Context())
 	msg := message.NewMessage("kept from it", []byte("{}"))

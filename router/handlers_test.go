@@ -10,13 +10,14 @@ import (
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 // A5: a handler's own middleware lies outside of the inbox, also of one that is added to the embedded router while it runs,
 // as cqrs processors do: what it has taken for done was not.
 func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
-	poison := make(published, 2)
+	poison := make(fake.Sink, 2)
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())

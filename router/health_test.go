@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -64,14 +65,6 @@ func (s gatedSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *m
 	<-s.gate
 	return s.Subscriber.Subscribe(ctx, topic)
 }
-
-// unpingedPublisher can report an outage only by failing.
-type unpingedPublisher func(*message.Message) error
-
-func (p unpingedPublisher) Publish(_ string, messages ...*message.Message) error {
-	return p(messages[0])
-}
-func (unpingedPublisher) Close() error { return nil }
 
 func appendToOutbox(t *testing.T, b *bench, n int) {
 	for i := range n {
@@ -153,7 +146,7 @@ func TestA25_EndedSubscriptionFailsLiveness(t *testing.T) {
 func TestA25_FailedWorkerFailsLiveness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, func(c *router.Config) {
-			c.Publisher = unpingedPublisher(func(*message.Message) error { panic("broken publisher") })
+			c.Publisher = fake.PublisherFunc(func(string, ...*message.Message) error { panic("broken publisher") })
 		})
 		go func() { assert.Panics(t, func() { _ = b.Run(t.Context()) }) }()
 		testutil.AwaitRunning(t, b, nil)
@@ -270,7 +263,8 @@ func TestA25_ForwarderReportsAnOutage(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					var recovered atomic.Bool
 					b := newBench(t, func(c *router.Config) {
-						c.Publisher = unpingedPublisher(func(*message.Message) error {
+						// Without a Ping method, a publisher can report an outage only by failing.
+						c.Publisher = fake.PublisherFunc(func(string, ...*message.Message) error {
 							if recovered.Load() {
 								return nil
 							}
@@ -306,7 +300,7 @@ func TestA25_ForwarderReportsAnOutage(t *testing.T) {
 func TestA25_OneFailingMessageIsNotAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, func(c *router.Config) {
-			c.Publisher = unpingedPublisher(func(*message.Message) error { return errors.New("message too large") })
+			c.Publisher = fake.Failing(errors.New("message too large"))
 		})
 		b.start(t, t.Context())
 		appendToOutbox(t, b, 1)

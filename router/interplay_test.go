@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -84,7 +85,7 @@ func TestA20_MessageWhoseContextNeverEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 20 * time.Millisecond })
 		in, begun := make(chan *message.Message), make(chan bool, 1)
-		b.AddConsumerHandler("stuck", "in", channelSubscriber(in), func(msg *message.Message) error {
+		b.AddConsumerHandler("stuck", "in", fake.Subscriber(in), func(msg *message.Message) error {
 			begun <- true
 			<-msg.Context().Done()
 			return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -99,7 +100,7 @@ type application struct {
 	inbox       *inboxstore.Memory
 	outbox      *outboxstore.Memory
 	log         *testlog.Logger
-	deadLetters published
+	deadLetters fake.Sink
 	middlewares []message.HandlerMiddleware
 	written     atomic.Int64
 }
@@ -108,7 +109,7 @@ func newApplication(w wiring, s scenario) *application {
 	work := uow.NewMemory()
 	return &application{
 		wiring: w, scenario: s, broker: &partitioned{name: s.transport}, log: testlog.New(),
-		inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work), deadLetters: make(published, 10),
+		inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work), deadLetters: make(fake.Sink, 10),
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -101,7 +102,7 @@ func TestC12_BatchDoesNotMixCorrelationIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		cfg := router.BatchConfig{MaxMessages: 2, Wait: time.Second, PublishTopic: "out"}
-		queue := make(channelSubscriber, 2) // delivers concurrently
+		queue := make(fake.Subscriber, 2) // delivers concurrently
 		queue <- correlated("a", "A")
 		queue <- correlated("b", "B")
 		b.AddBatchHandler("h", "in", queue, cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {

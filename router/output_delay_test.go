@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -64,7 +65,7 @@ func TestC5_DelaysOfOutgoingMessages(t *testing.T) {
 	})
 	t.Run("batch handler", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			b, queue := newBench(t), make(channelSubscriber, 2)
+			b, queue := newBench(t), make(fake.Subscriber, 2)
 			queue <- message.NewMessage("1", nil)
 			queue <- message.NewMessage("2", nil)
 			b.AddMiddleware(delayIncoming)

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -96,7 +97,7 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 
 // wide is a subscriber with many messages in flight.
 type wide struct {
-	channelSubscriber
+	fake.Subscriber
 	asked chan int
 }
 
@@ -121,7 +122,7 @@ func TestParallelWindow(t *testing.T) {
 
 // roomy is a subscriber that has as many messages in flight as batches need.
 type roomy struct {
-	channelSubscriber
+	fake.Subscriber
 	asked chan int
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -22,7 +23,7 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 		layers <- middlewaresOnStack()
 		return nil, nil
 	}
-	deadLetter := router.DeadLetter{Topic: "dead", Publisher: refusing{}}
+	deadLetter := router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}
 	b := newBench(t, func(c *router.Config) { c.DeadLetter = deadLetter })
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, handler)
 	stopped := b.start(t, t.Context())

@@ -15,18 +15,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-// closureSubscriber is a wrapper that the router cannot look into.
-type closureSubscriber func(context.Context, string) (<-chan *message.Message, error)
-
-func (f closureSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	return f(ctx, topic)
-}
-
-func (closureSubscriber) Close() error { return nil }
 
 func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 	type subscriber = message.Subscriber
@@ -39,14 +31,14 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 		"other handler name":  {"", "charge", "billing", "orders", nil, "billing"},
 		"consumer from topic": {"shop", "charge", "", "billing", nil, "billing"},
 		"wrapper":             {"shop", "charge", "billing", "orders", func(s subscriber) subscriber { return wrapped{s} }, "billing"},
-		"closure":             {"shop", "charge", "billing", "orders", func(s subscriber) subscriber { return closureSubscriber(s.Subscribe) }, "billing"},
+		"closure":             {"shop", "charge", "billing", "orders", func(s subscriber) subscriber { return fake.SubscriberFunc(s.Subscribe) }, "billing"},
 		"parallel":            {"shop", "charge", "billing", "orders", func(s subscriber) subscriber { return router.Parallel(s, 2) }, "billing"},
 		"other consumer": {"", "charge", "billing", "orders", func(s subscriber) subscriber {
 			return router.Configure(s, router.SubscriberConfig{Consumer: "payments"})
 		}, "billing"},
 		// The subscriber cannot report its consumer, so the plan keeps the handler's name.
 		"replaced context": {"shop", "charge", "billing", "orders", func(s subscriber) subscriber {
-			return closureSubscriber(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+			return fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
 				own, cancel := context.WithCancel(context.Background())
 				context.AfterFunc(ctx, cancel)
 				return s.Subscribe(own, topic)

@@ -10,11 +10,12 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 // knowing is a subscriber that knows which deliveries are redeliveries.
-type knowing struct{ channelSubscriber }
+type knowing struct{ fake.Subscriber }
 
 func (knowing) Redelivered(msg *message.Message) bool { return msg.Metadata.Get("again") == "yes" }
 
@@ -50,9 +51,9 @@ func TestA4_RedeliveriesAreLookedUpFirst(t *testing.T) {
 		"switched off":                {configured(router.SubscriberConfig{Redelivered: never}), 2},
 		"by the configuration, twice": {configured(router.SubscriberConfig{Redelivered: func(*message.Message) bool { return true }}), 1},
 		"by a wrapper around a configured one": {func(sub message.Subscriber) message.Subscriber {
-			return knowingAround{router.Configure(sub.(knowing).channelSubscriber, router.SubscriberConfig{Consumer: "h"})}
+			return knowingAround{router.Configure(sub.(knowing).Subscriber, router.SubscriberConfig{Consumer: "h"})}
 		}, 1},
-		"by the mark of watermill-amqp/v3": {func(sub message.Subscriber) message.Subscriber { return sub.(knowing).channelSubscriber }, 1},
+		"by the mark of watermill-amqp/v3": {func(sub message.Subscriber) message.Subscriber { return sub.(knowing).Subscriber }, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := make(chan *message.Message)

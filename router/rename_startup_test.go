@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -42,9 +43,9 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 	failing, in := release("shop", inboxstore.New(work)), make(chan *message.Message)
 	var subscriptions atomic.Int64
 	for _, name := range []string{"billing", "shipping"} {
-		failing.AddConsumerHandler(name, name, closureSubscriber(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+		failing.AddConsumerHandler(name, name, fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
 			if subscriptions.Add(1) == 1 {
-				return channelSubscriber(in).Subscribe(ctx, topic)
+				return fake.Subscriber(in).Subscribe(ctx, topic)
 			}
 			msg := message.NewMessage("a", nil)
 			in <- msg
@@ -65,7 +66,7 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 			in, msg := make(chan *message.Message, 1), message.NewMessage("a", nil)
 			in <- msg
 			messages = append(messages, msg)
-			b.AddConsumerHandler(name, name, channelSubscriber(in), handle)
+			b.AddConsumerHandler(name, name, fake.Subscriber(in), handle)
 		}
 		stopped := b.start(t, t.Context())
 		for _, msg := range messages {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -49,7 +50,7 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 				c.Retry = test.router
 			})
 			in := make(chan *message.Message)
-			b.AddConsumerHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{Retry: test.own}),
+			b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: test.own}),
 				func(*message.Message) error { return test.err })
 			stopped := b.start(t, t.Context())
 			for acked := false; !acked; {
@@ -81,7 +82,7 @@ func TestB6_RetryAfter(t *testing.T) {
 	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Retry.Tries = 3 })
 	in, runs := make(chan *message.Message), newRuns("m", map[string]int{"m": 1})
 	runs.err = errors.Join(errPlanned, backoff.RetryAfter(1))
-	b.AddConsumerHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), runs.handle)
+	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), runs.handle)
 	stopped := b.start(t, t.Context())
 	msg := message.NewMessage("m", nil)
 	began := time.Now()
@@ -227,7 +228,7 @@ func TestB6_DefaultPauses(t *testing.T) {
 		in := make(chan *message.Message)
 		poison, others := 0, 0
 		var mu sync.Mutex
-		r.AddConsumerHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(msg *message.Message) error {
+		r.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(msg *message.Message) error {
 			mu.Lock()
 			defer mu.Unlock()
 			if msg.UUID == "poison" {

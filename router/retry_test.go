@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -119,7 +120,7 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 			b := newBench(t, manyPauses)
 			in, runs := make(chan *message.Message), newRuns("fails", map[string]int{"fails": 2})
 			runs.after = []string{"a", "b"}
-			var subscriber message.Subscriber = channelSubscriber(in)
+			var subscriber message.Subscriber = fake.Subscriber(in)
 			switch mode {
 			case "batch":
 				b.AddBatchHandler("h", "in", subscriber, router.BatchConfig{}, func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
@@ -194,7 +195,7 @@ func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 	b := newBench(t, pauses(time.Hour))
 	in, runs := make(chan *message.Message), newRuns("b", map[string]int{"a": 1})
-	b.AddConsumerHandler("h", "in", channelSubscriber(in), runs.handle)
+	b.AddConsumerHandler("h", "in", fake.Subscriber(in), runs.handle)
 	stopped := b.start(t, t.Context())
 	first, second := message.NewMessage("a", nil), message.NewMessage("b", nil)
 	in <- first
@@ -238,7 +239,7 @@ func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 		c.Inbox = away
 	})
 	in := make(chan *message.Message)
-	b.AddConsumerHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "k" }}),
+	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "k" }}),
 		func(*message.Message) error { return nil })
 	stopped := b.start(t, t.Context())
 	msg := message.NewMessage("m", nil)

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -147,7 +148,7 @@ func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, release := newBench(t, strict(), withInbox), make(chan struct{})
 		var arrived atomic.Int32
-		source := make(channelSubscriber)
+		source := make(fake.Subscriber)
 		b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), nothing).
 			AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
@@ -178,18 +179,18 @@ func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 }
 
 // decoding has a marshaler that removes angle brackets.
-type decoding struct{ channelSubscriber }
+type decoding struct{ fake.Subscriber }
 
 func (d decoding) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	transport.OfferDecoder(ctx, func(body []byte, _ string) (*message.Message, error) {
 		return message.NewMessage("id", []byte(strings.Trim(string(body), "<>"))), nil
 	})
-	return d.channelSubscriber.Subscribe(ctx, topic)
+	return d.Subscriber.Subscribe(ctx, topic)
 }
 
 func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	db, store, tables := strictTables(t)
-	b, source, handled := newBench(t, strict(), tables), make(channelSubscriber), make(chan string, 10)
+	b, source, handled := newBench(t, strict(), tables), make(fake.Subscriber), make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.start(t, t.Context())
 	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
@@ -231,7 +232,7 @@ func (c copiedDeliveries) Subscribe(ctx context.Context, topic string) (<-chan *
 
 func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	db, store, tables := strictTables(t)
-	b, source, handled := newBench(t, strict(), tables), make(channelSubscriber), make(chan string, 10)
+	b, source, handled := newBench(t, strict(), tables), make(fake.Subscriber), make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) { return copiedDeliveries{s}, nil })
 	b.start(t, t.Context())

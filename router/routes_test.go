@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,37 +13,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
-
-// routeBroker records the IDs of the messages that it accepts.
-type routeBroker struct {
-	fail func(*message.Message) error // optional
-
-	mu  sync.Mutex
-	ids []string
-}
-
-func (b *routeBroker) Publish(_ string, messages ...*message.Message) error {
-	if b.fail != nil {
-		if err := b.fail(messages[0]); err != nil {
-			return err
-		}
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.ids = append(b.ids, messages[0].UUID)
-	return nil
-}
-
-func (*routeBroker) Close() error { return nil }
-
-func (b *routeBroker) received() []string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.ids)
-}
 
 func routeTo(publisher message.Publisher, topics ...string) router.Route {
 	return router.Route{Topics: topics, Publisher: publisher}
@@ -68,7 +40,7 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var orders, mail, rest routeBroker
+				var orders, mail, rest fake.Publisher
 				b := newBench(t, func(cfg *router.Config) {
 					cfg.Routes, cfg.Publisher, cfg.Forwarder.Topics = []router.Route{routeTo(&orders, "orders.*"), routeTo(&mail, "mail")}, &rest, c.limit
 					if c.noDefault {
@@ -80,9 +52,9 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 					b.appendRow(t, topic, topic, "")
 				}
 				time.Sleep(time.Minute)
-				require.ElementsMatch(t, c.orders, orders.received())
-				require.ElementsMatch(t, c.mail, mail.received())
-				require.ElementsMatch(t, c.rest, rest.received())
+				require.ElementsMatch(t, c.orders, orders.IDs())
+				require.ElementsMatch(t, c.mail, mail.IDs())
+				require.ElementsMatch(t, c.rest, rest.IDs())
 			})
 		})
 	}
@@ -98,7 +70,7 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 				recovered := make(chan struct{})
 				var down atomic.Bool
 				down.Store(true)
-				healthy, failing := &routeBroker{}, &routeBroker{fail: func(*message.Message) error {
+				healthy, failing := &fake.Publisher{}, &fake.Publisher{Before: func(*message.Message) error {
 					if failure == nil {
 						<-recovered
 					} else if down.Load() {
@@ -119,17 +91,17 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 					time.Sleep(20 * time.Second)
 					b.appendRow(t, "orders", fmt.Sprint(i), fmt.Sprint(i))
 					synctest.Wait()
-					require.Len(t, healthy.received(), i+1, "the healthy broker receives a message immediately")
+					require.Len(t, healthy.IDs(), i+1, "the healthy broker receives a message immediately")
 				}
-				require.NotContains(t, healthy.received(), "second", "it waits for the earlier message with its key")
+				require.NotContains(t, healthy.IDs(), "second", "it waits for the earlier message with its key")
 				require.True(t, failure == nil || b.log.Has("error", "route=mail"), b.log.String())
 				require.False(t, b.log.Has("error", "route=default"), b.log.String())
 
 				down.Store(false)
 				close(recovered)
 				time.Sleep(10 * time.Minute)
-				require.Len(t, slices.Compact(slices.Sorted(slices.Values(failing.received()))), 501)
-				require.Contains(t, healthy.received(), "second")
+				require.Len(t, slices.Compact(slices.Sorted(slices.Values(failing.IDs()))), 501)
+				require.Contains(t, healthy.IDs(), "second")
 			})
 		})
 	}
@@ -137,7 +109,7 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 
 func TestC13_RoutesDrainConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hanging := &routeBroker{fail: func(msg *message.Message) error {
+		hanging := &fake.Publisher{Before: func(msg *message.Message) error {
 			<-msg.Context().Done()
 			return msg.Context().Err()
 		}}
@@ -161,13 +133,13 @@ func TestC13_RoutesDrainConcurrently(t *testing.T) {
 }
 
 func TestRoutesAreValidated(t *testing.T) {
-	p := &routeBroker{}
+	p := &fake.Publisher{}
 	for want, routes := range map[string][]router.Route{
 		"Routes[0].Topics is empty":                       {routeTo(p)},
 		"Routes[1].Topics has an empty name":              {routeTo(p, "a"), routeTo(p, "")},
 		`Routes[0].Topics has the name "*.eu"`:            {routeTo(p, "*.eu")},
 		"Routes[0].Publisher is nil":                      {routeTo(nil, "a")},
-		"Routes[1].Publisher is nil":                      {routeTo(p, "a"), routeTo((*routeBroker)(nil), "b")},
+		"Routes[1].Publisher is nil":                      {routeTo(p, "a"), routeTo((*fake.Publisher)(nil), "b")},
 		`Routes[0] and Routes[1] both match ["b"]`:        {routeTo(p, "a", "b"), routeTo(p, "b")},
 		`Routes[0] and Routes[2] both match ["orders.*"]`: {routeTo(p, "orders.*"), routeTo(p, "a"), routeTo(p, "ord*")},
 	} {
@@ -212,8 +184,8 @@ func TestUnfilteredSharedOutboxIsReported(t *testing.T) {
 }
 
 func TestHandlersOwnPublisherIsReported(t *testing.T) {
-	main, routed := &routeBroker{}, &routeBroker{}
-	tagged := incomparablePublisher{&routeBroker{}, []string{"a"}}
+	main, routed := &fake.Publisher{}, &fake.Publisher{}
+	tagged := incomparablePublisher{&fake.Publisher{}, []string{"a"}}
 	outboxPublisher := prepareBench().outbox.Publisher(outboxstore.PublisherConfig{Describe: func(*outboxstore.Envelope) {}})
 	for name, c := range map[string]struct {
 		topic             string

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -28,7 +29,7 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 		})
 		var runs atomic.Int64
 		in := make(chan *message.Message)
-		b.AddConsumerHandler("mail", "orders", channelSubscriber(in), func(*message.Message) error { runs.Add(1); return nil })
+		b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { runs.Add(1); return nil })
 		stopped := b.start(t, t.Context())
 		for _, id := range ids {
 			msg := message.NewMessage(id, nil)
@@ -62,7 +63,7 @@ func TestA12_MiddlewareThatForgetsTheContextOfAService(t *testing.T) {
 		return func(msg *message.Message) ([]*message.Message, error) { return next(msg.Copy()) }
 	})
 	in := make(chan *message.Message)
-	b.AddConsumerHandler("mail", "orders", channelSubscriber(in), func(*message.Message) error { return nil })
+	b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { return nil })
 	stopped := b.start(t, t.Context())
 	in <- message.NewMessage("a", nil)
 	require.Eventually(t, func() bool { return b.log.Has("error", "Handler failed", "copied.SetContext(msg.Context())") }, wait, time.Millisecond, b.log)

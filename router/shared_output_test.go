@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -25,7 +26,7 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 	in, free := make(chan *message.Message), make(chan bool)
 	var mu sync.Mutex
 	numbers := map[any]int{}
-	b.AddHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{Batch: batch}), "out", nil,
+	b.AddHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: batch}), "out", nil,
 		func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "first" {
 				<-free
@@ -152,7 +153,7 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			r, err := router.New(b.cfg, b.log)
 			require.NoError(t, err)
 			in = make(chan *message.Message)
-			r.AddConsumerHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{Batch: 100}), handler)
+			r.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: 100}), handler)
 			ran := make(chan error, 1)
 			go func() { ran <- r.Run(t.Context()) }()
 			testutil.AwaitRunning(t, r, ran)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -58,7 +59,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 		})
 		var mu sync.Mutex
 		transactions := map[any][]string{}
-		b.AddHandler("h", "in", router.Configure(channelSubscriber(in), router.SubscriberConfig{Batch: 10}), "out", nil,
+		b.AddHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: 10}), "out", nil,
 			func(msg *message.Message) ([]*message.Message, error) {
 				if msg.UUID == "first" {
 					<-free

@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -64,7 +65,7 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 					*c = router.Config{Inbox: wrap(inboxstore.New(work)), Service: service, Accepted: inboxstore.SubscriberConfig{Consumer: "ignored"}}
 				})
 				in, msg := make(chan *message.Message), message.NewMessage("m", nil)
-				b.AddConsumerHandler("h", "in", channelSubscriber(in), func(*message.Message) error { runs++; return nil })
+				b.AddConsumerHandler("h", "in", fake.Subscriber(in), func(*message.Message) error { runs++; return nil })
 				stopped := b.start(t, t.Context())
 				in <- msg
 				receive(t, msg.Acked())

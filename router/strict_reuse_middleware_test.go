@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -72,7 +73,7 @@ func TestStrictDoesNotRestoreAnErasedMessageWithAChangedID(t *testing.T) {
 func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
 	order := []string{"changed", "slow", "failing"}
 	synctest.Test(t, func(t *testing.T) {
-		b, source, release := newBench(t, strict(changesID)), make(channelSubscriber), make(chan struct{})
+		b, source, release := newBench(t, strict(changesID)), make(fake.Subscriber), make(chan struct{})
 		cfg := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
 		b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), nothing).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {

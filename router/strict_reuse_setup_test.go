@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -23,7 +24,7 @@ type reuseService struct {
 	t       *testing.T
 	db      *sql.DB
 	store   *inboxstore.Store
-	source  channelSubscriber
+	source  fake.Subscriber
 	restart func()
 	inner   []message.HandlerMiddleware // applied by the next restart
 	handled chan string                 // the payload, followed by the header "order"
@@ -41,7 +42,7 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 		if s.bench != nil {
 			require.NoError(t, s.Close())
 		}
-		s.bench, s.source = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...), make(channelSubscriber)
+		s.bench, s.source = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...), make(fake.Subscriber)
 		h := s.AddConsumerHandler("billing", "a", router.Configure(s.source, cfg), func(msg *message.Message) error {
 			if s.handlerFails.Load() {
 				return errors.New("declined")

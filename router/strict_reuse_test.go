@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -170,7 +171,7 @@ func failBroken(msg *message.Message) error {
 func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 	for _, order := range [][]string{{"broken", "valid"}, {"valid", "broken"}} {
 		synctest.Test(t, func(t *testing.T) {
-			b, source := newBench(t, strict()), make(channelSubscriber)
+			b, source := newBench(t, strict()), make(fake.Subscriber)
 			release := map[string]chan struct{}{"broken": make(chan struct{}), "valid": make(chan struct{})}
 			b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), failBroken).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
@@ -202,7 +203,7 @@ func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 	for _, first := range []string{"broken", "retrying"} {
 		t.Run(first, func(t *testing.T) {
 			db, store, tables := strictTables(t)
-			b, source := newBench(t, strict(), tables), make(channelSubscriber)
+			b, source := newBench(t, strict(), tables), make(fake.Subscriber)
 			cfg := router.SubscriberConfig{Ordered: router.Off, IdempotencyKey: func(*message.Message) (tenant, key string) { return "acme", "" }}
 			cfg.Retry.Pauses = []time.Duration{time.Hour}
 			b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), func(msg *message.Message) error {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -57,38 +57,15 @@ func (b *bench) failedStartup(t *testing.T) error {
 	return err
 }
 
-// prefetching delivers a message as soon as a handler subscribes.
-type prefetching struct{ msg *message.Message }
-
-func (p prefetching) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		out <- p.msg
-		<-ctx.Done()
-	}()
-	return out, nil
-}
-
-func (prefetching) Close() error { return nil }
-
-type countingPublisher struct{ published atomic.Int32 }
-
-func (p *countingPublisher) Publish(string, ...*message.Message) error {
-	p.published.Add(1)
-	return nil
-}
-func (*countingPublisher) Close() error { return nil }
-
 func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 	for range 10 { // Watermill starts the handlers in random order
-		publisher := &countingPublisher{}
+		publisher := &fake.Publisher{}
 		b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService, c.Publisher = "shop", true, publisher })
 		require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "out", nil))
 		}))
 		msg := message.NewMessage("in", nil)
-		b.AddConsumerHandler("safe", "a", prefetching{msg}, func(*message.Message) error { t.Error("a handler ran"); return nil })
+		b.AddConsumerHandler("safe", "a", fake.Prefetched(msg), func(*message.Message) error { t.Error("a handler ran"); return nil })
 		b.AddConsumerHandler("own", "b", router.Configure(b.subscriber(), attemptsAlone), nothing)
 		b.Router.Router.AddNoPublisherHandler("embedded", "c", router.Configure(b.subscriber(), withoutInbox), nothing)
 
@@ -100,7 +77,7 @@ func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 			require.ErrorContains(t, err, part)
 		}
 		receive(t, msg.Nacked())
-		require.Zero(t, publisher.published.Load())
+		require.Zero(t, publisher.Count())
 	}
 }
 
@@ -259,25 +236,11 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 	assert.Equal(t, "unchanged", receive(t, handled))
 }
 
-// concurrent delivers its messages without waiting for acks.
-type concurrent []*message.Message
-
-func (c concurrent) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message, len(c))
-	for _, msg := range c {
-		out <- msg
-	}
-	context.AfterFunc(ctx, func() { close(out) })
-	return out, nil
-}
-
-func (concurrent) Close() error { return nil }
-
 func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 	b := newBench(t, strict(), func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Millisecond} })
 	first, second := message.NewMessage("1", nil), message.NewMessage("2", nil)
 	runs, stored := 0, make(chan bool, 1)
-	b.AddConsumerHandler("billing", "a", concurrent{first, second}, func(msg *message.Message) error {
+	b.AddConsumerHandler("billing", "a", fake.Prefetched(first, second), func(msg *message.Message) error {
 		if msg.UUID == "2" {
 			return nil
 		}

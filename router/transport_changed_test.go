@@ -14,13 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-nats/pkg/nats"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-redisstream/pkg/redisstream"
 	wmsql "github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/changed/watermill-sql/pkg/sql"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func TestA22_ChangedTransportIsReported(t *testing.T) {
-	s, p := make(channelSubscriber), prepareBench().broker
+	s, p := make(fake.Subscriber), prepareBench().broker
 	for name, c := range map[string]struct {
 		subscriber message.Subscriber
 		publisher  message.Publisher
@@ -91,7 +92,7 @@ func TestA22_ChangedKafkaValuesAreNotStored(t *testing.T) {
 
 func TestA16_ChangedTransactionStopsItsHandler(t *testing.T) {
 	for want, isStrict := range map[string]bool{"Joiner": false, "dependency_unreadable": true} {
-		b, source := newBench(t, func(c *router.Config) { c.Strict = isStrict }), make(channelSubscriber)
+		b, source := newBench(t, func(c *router.Config) { c.Strict = isStrict }), make(fake.Subscriber)
 		b.AddConsumerHandler("billing", "orders", withValue(source, wmsql.Key(0), "transaction"), func(msg *message.Message) error {
 			_ = msg.Context().Value(wmsql.Key(0))
 			return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/kafka"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect/testdata/application/nats"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
@@ -52,7 +53,7 @@ func (n namedOpaque) String() string { return n.name }
 func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscriber) (b *bench, order []string, nacks int) {
 	synctest.Test(t, func(t *testing.T) {
 		b = newBench(t, func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Minute} })
-		source, failures, handled := make(channelSubscriber), make(chan error, 1), make(chan string, 2)
+		source, failures, handled := make(fake.Subscriber), make(chan error, 1), make(chan string, 2)
 		failures <- errors.New("declined")
 		close(failures)
 		b.AddConsumerHandler("billing", "orders", wrap(source), func(msg *message.Message) error {
@@ -93,7 +94,7 @@ func TestA22_NameAloneDoesNotReorder(t *testing.T) {
 
 func TestA16_OpaqueWrapperWithTheNameOfWatermillSQLIsReported(t *testing.T) {
 	b := newBench(t, strict())
-	b.AddConsumerHandler("billing", "orders", namedOpaque{opaque: opaque{Subscriber: make(channelSubscriber)}, name: "sql.Subscriber"}, nothing)
+	b.AddConsumerHandler("billing", "orders", namedOpaque{opaque: opaque{Subscriber: make(fake.Subscriber)}, name: "sql.Subscriber"}, nothing)
 	require.ErrorContains(t, b.failedStartup(t), "watermill_sql_wrapped")
 }
 
@@ -185,7 +186,7 @@ func TestA22_DiscardingSubscriberGetsNoNackWithoutAnInbox(t *testing.T) {
 }
 
 func TestA22_PlansOfUnverifiedSubscribers(t *testing.T) {
-	s := make(channelSubscriber)
+	s := make(fake.Subscriber)
 	decorated := func(inner message.Subscriber) message.Subscriber {
 		outer, err := message.MessageTransformSubscriberDecorator(func(*message.Message) {})(inner)
 		require.NoError(t, err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -128,14 +129,14 @@ func TestB6_B13_NackBacksOffWithoutAnAttempt(t *testing.T) {
 
 // timedBroker records how long a message stays unacked at most.
 type timedBroker struct {
-	channelSubscriber
+	fake.Subscriber
 	longest time.Duration
 }
 
 func (b *timedBroker) deliverUntilAcked(id string) {
 	for {
 		msg, began := message.NewMessage(id, []byte("{}")), time.Now()
-		b.channelSubscriber <- msg
+		b.Subscriber <- msg
 		select {
 		case <-msg.Acked():
 			return
@@ -155,7 +156,7 @@ func TestB13_NackRespectsTheHoldLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b, n := newBench(t, pauses(3*time.Second)), &nacker{nacks: 10}
-				broker := &timedBroker{channelSubscriber: make(chan *message.Message)}
+				broker := &timedBroker{Subscriber: make(chan *message.Message)}
 				b.AddConsumerHandler("h", "in", router.Configure(broker, own), func(msg *message.Message) error { n.nack(msg); return nil })
 				b.start(t, t.Context())
 				broker.deliverUntilAcked("a1")

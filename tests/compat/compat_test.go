@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -33,38 +33,17 @@ import (
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 // seen remembers messages in the order in which they came.
-type seen struct {
-	mu  sync.Mutex
-	all []*message.Message
-}
-
-func (s *seen) Publish(_ string, messages ...*message.Message) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all = append(s.all, messages...)
-	return nil
-}
-
-func (s *seen) Close() error { return nil }
-
-func (s *seen) ids() (ids []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, msg := range s.all {
-		ids = append(ids, msg.UUID)
-	}
-	return ids
-}
+type seen struct{ fake.Publisher }
 
 // require waits until all these messages have come, and checks that each came once, as it was sent, and in order.
 func (s *seen) require(t *testing.T, want ...string) {
 	t.Helper()
 	slices.Sort(want)
-	require.Eventually(t, func() bool { return len(s.ids()) >= len(want) }, time.Minute, time.Millisecond, "lost=1: %q", s.ids())
-	require.Equal(t, want, slices.Sorted(slices.Values(s.ids())))
-	inOrder := slices.DeleteFunc(s.ids(), func(id string) bool { return !strings.Contains(id, "in order") })
+	require.Eventually(t, func() bool { return len(s.IDs()) >= len(want) }, time.Minute, time.Millisecond, "lost=1: %q", s.IDs())
+	require.Equal(t, want, slices.Sorted(slices.Values(s.IDs())))
+	inOrder := slices.DeleteFunc(s.IDs(), func(id string) bool { return !strings.Contains(id, "in order") })
 	require.True(t, slices.IsSorted(inOrder), "%q", inOrder)
-	for _, msg := range s.all {
+	for _, msg := range s.Messages() {
 		require.Equal(t, "payload of "+msg.UUID+"\x00\xff", string(msg.Payload))
 		require.Equal(t, "Łukasz 😀", msg.Metadata.Get("customer"))
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -27,13 +28,13 @@ func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
 			}
 			_, err := db.Exec(statement)
 			require.NoError(t, err)
-			broker := &receiver{}
+			broker := &fake.Publisher{}
 			f, err := outboxstore.NewForwarder(outboxstore.New(uow.New(uow.SQLX(db), database.dialect)), broker, outboxstore.ForwarderConfig{})
 			require.NoError(t, err)
 			n, err := f.RunOnce(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, 1, n)
-			require.NotEmpty(t, broker.sights()[0])
+			require.NotEmpty(t, broker.IDs()[0])
 		})
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
@@ -163,7 +164,7 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 	var released atomic.Int64 // messages that may be handled
 	released.Store(300)
 	var names []*name
-	broker := &receiver{} // of all three, who share the outbox
+	broker := &fake.Publisher{} // of all three, who share the outbox
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -224,7 +225,7 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 		awaitEffects(t, db, way.name, messages)
 		requireOnce(t, db, way.name, messages)
 	}
-	require.Eventually(t, func() bool { return distinct(broker.sights()) == len(ways)*messages }, wait, 10*time.Millisecond, "lost=1: outbox rows are not published")
+	require.Eventually(t, func() bool { return distinct(broker.IDs()) == len(ways)*messages }, wait, 10*time.Millisecond, "lost=1: outbox rows are not published")
 }
 
 func distinct(ids []string) int {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -39,11 +40,11 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 		t.Run(d.name, func(t *testing.T) {
 			db := d.open(t)
 			store := outboxstore.New(uow.New(uow.SQLX(db), d.dialect))
-			broker := &receiver{}
+			broker := &fake.Publisher{}
 			stop := forwarding(t, store, broker, outboxstore.ForwarderConfig{Poll: 10 * time.Millisecond, MaxRejections: 1})
 			published := func(id string) func() bool {
 				return func() bool {
-					for _, seen := range broker.sights() {
+					for _, seen := range broker.IDs() {
 						if seen == id {
 							return true
 						}

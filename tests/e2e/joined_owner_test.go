@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -43,7 +44,7 @@ func TestA7_A16_SerializationFailureInAJoinedTransaction(t *testing.T) {
 func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 3)
-	out := &receiver{}
+	out := &fake.Publisher{}
 	work := uow.New(uow.SQLX(s.db), dialect.Postgres)
 	cfg := router.Config{UnitOfWork: work, Outbox: outboxstore.New(work), Publisher: out}
 	cfg.Forwarder.Poll = 10 * time.Millisecond
@@ -57,8 +58,8 @@ func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 	})
 	s.awaitOffset(t, 3)
 	requireOnce(t, s.db, "joined", 3)
-	require.Eventually(t, func() bool { return out.count() >= 3 }, wait, 5*time.Millisecond)
-	require.ElementsMatch(t, []string{"done-" + id(0), "done-" + id(1), "done-" + id(2)}, out.sights())
+	require.Eventually(t, func() bool { return out.Count() >= 3 }, wait, 5*time.Millisecond)
+	require.ElementsMatch(t, []string{"done-" + id(0), "done-" + id(1), "done-" + id(2)}, out.IDs())
 }
 
 // A16: a delivery joins by its subscriber's Joiner alone. Without one the handler has a transaction

@@ -21,6 +21,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -193,7 +194,7 @@ func holderProcess(t *testing.T) {
 	})
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	subscriber := router.Configure(broker, router.SubscriberConfig{Mode: router.Leased, Lease: lease, EnableAccepted: router.Off})
-	r.AddHandler("remote", "orders", subscriber, "done", &receiver{}, func(msg *message.Message) ([]*message.Message, error) {
+	r.AddHandler("remote", "orders", subscriber, "done", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
 		if err := outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), name+" published", nil)); err != nil {
 			return nil, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -29,7 +30,7 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 			const lease = 12 * time.Second // a busy machine may stand still for a part of it
 			takes := time.Duration(size(14, 40)) * time.Second
 			var runs, inFlight atomic.Int32
-			sent := &receiver{}
+			sent := &fake.Publisher{}
 			begun := make(chan struct{})
 			deliveries := [2]*gochannel.GoChannel{}
 			for i := range deliveries { // two processes, each with a router and a copy of the delivery
@@ -55,7 +56,7 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 					case <-msg.Context().Done():
 						return nil, msg.Context().Err()
 					}
-					require.Zero(t, sent.count(), "nothing is sent before the success")
+					require.Zero(t, sent.Count(), "nothing is sent before the success")
 					return message.Messages{message.NewMessage("returned", nil)}, nil
 				})
 				r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
@@ -72,8 +73,8 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 			require.NoError(t, deliveries[0].Publish("orders", delivery(context.Background(), 0)))
 			<-begun
 			require.NoError(t, deliveries[1].Publish("orders", delivery(context.Background(), 0)))
-			require.Eventually(t, func() bool { return sent.count() == 2 }, 4*wait, 10*time.Millisecond)
-			require.ElementsMatch(t, []string{"published", "returned"}, sent.sights())
+			require.Eventually(t, func() bool { return sent.Count() == 2 }, 4*wait, 10*time.Millisecond)
+			require.ElementsMatch(t, []string{"published", "returned"}, sent.IDs())
 			require.EqualValues(t, 1, runs.Load())
 			require.Positive(t, inFlight.Load(), "the other process was put off")
 			var state string

@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -144,19 +145,19 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 
 	queries, err := dialect.Postgres.Queries("outbox.sql")
 	require.NoError(t, err)
-	broker := &receiver{}
+	broker := &fake.Publisher{}
 	source := &marking{Source: store}
 	stop := forwarding(t, source, broker, outboxstore.ForwarderConfig{})
 	pass := func(n int) {
 		t.Helper()
-		published := broker.count()
+		published := broker.Count()
 		var batch []outboxstore.Envelope
 		for i := range n {
 			batch = append(batch, entry("", published+i))
 		}
 		_, err := store.AppendOwn(t.Context(), batch...)
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return broker.count() == published+n }, wait, time.Millisecond, "forwarding stands still")
+		require.Eventually(t, func() bool { return broker.Count() == published+n }, wait, time.Millisecond, "forwarding stands still")
 	}
 	for range n / 1000 {
 		pass(1000)
@@ -174,7 +175,7 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	t.Logf("a claim by the mark reads %.0f buffers, one from the beginning %.0f", near, full)
 	require.Less(t, 2*near, full, "a claim steps over what was forwarded")
 	require.NoError(t, open.Commit())
-	require.Len(t, broker.sights(), n+1)
+	require.Len(t, broker.IDs(), n+1)
 }
 
 // marking remembers the due time of the newest row that was claimed, as the store does.

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 )
@@ -31,7 +32,9 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 			db, _ := openPostgresDSN(t)
 			store, keys := newOutbox(db), orderingKeys(size(60, 500))
 			var down atomic.Bool
-			broker := &receiver{refuse: func(*message.Message) error {
+			var attempts atomic.Int64
+			broker := &fake.Publisher{Before: func(*message.Message) error {
+				attempts.Add(1)
 				if down.Load() {
 					return failure
 				}
@@ -57,11 +60,11 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 				require.NoError(t, err)
 			}
 			begun := log.Count("error", "event=outbox_broker_unavailable")
-			before, tries := source.calls.Load(), broker.tries.Load()
+			before, tries := source.calls.Load(), attempts.Load()
 			require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") >= begun+pauses }, time.Duration(size(3, 20))*wait, time.Millisecond)
 			// Of each probe: one claim that finds rows, one that does not, a write-back; and the
 			// renewals, of which there is one in 15 s.
-			calls, tried := source.calls.Load()-before, broker.tries.Load()-tries
+			calls, tried := source.calls.Load()-before, attempts.Load()-tries
 			passed := log.Count("error", "event=outbox_broker_unavailable") - begun // more, if this goroutine came late
 			t.Logf("%d calls of the store and %d publications in %d pauses", calls, tried, passed)
 			require.LessOrEqual(t, calls, int64(6*(passed+2)), "the store is asked over and over")
@@ -69,7 +72,7 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 
 			source.back.Store(true)
 			requireForwarded(t, store)
-			repeated := requireOrder(t, withKey(broker.sights()), keys, perKey)
+			repeated := requireOrder(t, withKey(broker.IDs()), keys, perKey)
 			require.Empty(t, repeated)
 			for after := int64(0); ; {
 				rows, err := store.List(t.Context(), outboxstore.Filter{After: after, Limit: outboxstore.MaxPage})
@@ -141,7 +144,7 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 			store, keys := newOutbox(db), orderingKeys(100)
 			poison := []string{keys[7] + "/0", "/poison"}
 			var healed atomic.Bool
-			broker := &receiver{refuse: func(msg *message.Message) error {
+			broker := &fake.Publisher{Before: func(msg *message.Message) error {
 				if slices.Contains(poison, msg.UUID) && !healed.Load() {
 					return fmt.Errorf("%s: %w", msg.UUID, failure)
 				}
@@ -183,14 +186,14 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 				require.Equal(t, id+": "+errBroker.Error(), rows[i].LastError)
 				require.Equal(t, 5, rows[i].Rejections)
 			}
-			require.Equal(t, len(keys)*perKey-1+more, broker.count(), "all the others, once each")
+			require.Equal(t, len(keys)*perKey-1+more, broker.Count(), "all the others, once each")
 
 			healed.Store(true)
 			changed, err := store.RequeueAll(t.Context(), outboxstore.Filter{Error: errBroker.Error()})
 			require.NoError(t, err)
 			require.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
 			requireForwarded(t, store)
-			sights := broker.sights()
+			sights := broker.IDs()
 			require.ElementsMatch(t, poison, sights[len(sights)-2:])
 			// The rest of the key went on, in order, without its head.
 			rest := slices.DeleteFunc(withKey(sights), func(id string) bool { return strings.HasPrefix(id, keys[7]) })

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"os"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,45 +76,6 @@ func forwarding(t *testing.T, source outboxstore.Source, publisher message.Publi
 	})
 	t.Cleanup(stop)
 	return stop
-}
-
-// receiver is a broker that remembers in which order it saw the messages.
-type receiver struct {
-	// refuse, unless nil, is asked first.
-	refuse func(msg *message.Message) error
-
-	tries atomic.Int64
-	mu    sync.Mutex
-	seen  []string
-}
-
-func (r *receiver) Publish(_ string, messages ...*message.Message) error {
-	for _, msg := range messages {
-		r.tries.Add(1)
-		if r.refuse != nil {
-			if err := r.refuse(msg); err != nil {
-				return err
-			}
-		}
-		r.mu.Lock()
-		r.seen = append(r.seen, msg.UUID)
-		r.mu.Unlock()
-	}
-	return nil
-}
-
-func (r *receiver) Close() error { return nil }
-
-func (r *receiver) sights() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return append([]string(nil), r.seen...)
-}
-
-func (r *receiver) count() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.seen)
 }
 
 // requireOrder checks that each key's rows were first seen in the order in which they were

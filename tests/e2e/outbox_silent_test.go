@@ -11,26 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
-
-// silencing is a publisher that takes every message but one in three, and cuts the database off with the first.
-type silencing struct {
-	once   sync.Once
-	silent func()
-}
-
-func (s *silencing) Publish(_ string, messages ...*message.Message) error {
-	s.once.Do(s.silent)
-	if messages[0].UUID[0]%3 == 0 {
-		return outboxstore.Rejected(context.Canceled)
-	}
-	return nil
-}
-func (*silencing) Close() error { return nil }
 
 // C10, D5: a forwarder that is told to end returns a moment after its drain, although the database has gone silent
 // and no outcome can be written.
@@ -47,9 +33,17 @@ func TestC10_D5_ForwarderEndsOverASilentDatabase(t *testing.T) {
 		require.NoError(t, err)
 	}
 	silent := make(chan struct{})
-	publisher := &silencing{silent: func() {
+	silence := sync.OnceFunc(func() {
 		proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
 		close(silent)
+	})
+	// The first message cuts the database off. One message in three is rejected.
+	publisher := &fake.Publisher{Before: func(msg *message.Message) error {
+		silence()
+		if msg.UUID[0]%3 == 0 {
+			return outboxstore.Rejected(context.Canceled)
+		}
+		return nil
 	}}
 	forwarder, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{DrainTimeout: time.Second})
 	require.NoError(t, err)

@@ -13,21 +13,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// received keeps the ids that were published.
-type received chan string
-
-func (r received) Publish(_ string, messages ...*message.Message) error {
-	for _, msg := range messages {
-		r <- msg.UUID
-	}
-	return nil
-}
-func (received) Close() error { return nil }
 
 // C8, beside Watermill's own forwarder over watermill-sql: while a writing transaction stands open
 // in the same database, ours forwards what is committed after it began; Watermill's, which reads up
@@ -45,7 +35,7 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 	}, nil)
 	require.NoError(t, err)
 	require.NoError(t, source.SubscribeInitialize("outbox"))
-	stock := make(received, 10)
+	stock := make(fake.Sink, 10)
 	theirs, err := forwarder.NewForwarder(source, stock, nil, forwarder.Config{ForwarderTopic: "outbox"})
 	require.NoError(t, err)
 	go func() { stopped <- theirs.Run(ctx) }()
@@ -53,7 +43,7 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.New(work)
-	forwarded := make(received, 10)
+	forwarded := make(fake.Sink, 10)
 	ours, err := outboxstore.NewForwarder(outbox, forwarded, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 	go func() { stopped <- ours.Run(ctx) }()
@@ -69,10 +59,10 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 			return outbox.Publisher().Publish("orders", message.NewMessageWithContext(ctx, id, nil))
 		}))
 	}
-	next := func(from received) string {
+	next := func(from fake.Sink) string {
 		select {
-		case id := <-from:
-			return id
+		case msg := <-from:
+			return msg.UUID
 		case <-time.After(wait):
 			t.Fatal("nothing was forwarded")
 			return ""

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -73,16 +74,16 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 			for i := range backdated {
 				backdated[i] = outboxstore.Envelope{Topic: "topic", Message: message.NewMessage(fmt.Sprint("old/", i), nil), OccurredAt: time.Now().Add(-2 * time.Hour)}
 			}
-			other, broker := newOutbox(db), &receiver{}
+			other, broker := newOutbox(db), &fake.Publisher{}
 			appendEntries(t, other, keys, 2)
 			_, err = other.AppendOwn(context.Background(), backdated...)
 			require.NoError(t, err)
 			start := time.Now()
 			stop := forwarding(t, store, broker, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("topic")})
-			require.Eventually(t, func() bool { return broker.count() >= 2*len(keys)+len(backdated) }, 4*wait, 10*time.Millisecond)
-			t.Logf("%d rows of another process took %v", broker.count(), time.Since(start))
+			require.Eventually(t, func() bool { return broker.Count() >= 2*len(keys)+len(backdated) }, 4*wait, 10*time.Millisecond)
+			t.Logf("%d rows of another process took %v", broker.Count(), time.Since(start))
 			stop()
-			keyed := slices.DeleteFunc(broker.sights(), func(id string) bool { return id[0] == 'o' })
+			keyed := slices.DeleteFunc(broker.IDs(), func(id string) bool { return id[0] == 'o' })
 			require.Empty(t, requireOrder(t, keyed, keys, 2))
 
 			var untouched int

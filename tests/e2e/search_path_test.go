@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -56,7 +57,7 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 			t.Run(way.name+" "+tenant, func(t *testing.T) {
 				_, dsn := openTenants(t)
 				work := way.open(t, dsn, 8).work
-				in, out, broker := inboxstore.New(work), outboxstore.New(work), &receiver{}
+				in, out, broker := inboxstore.New(work), outboxstore.New(work), &fake.Publisher{}
 				cfg := router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: broker}
 				if tenant != "bolt" { // a wrapper around the outbox must not change the result
 					cfg.Outbox = struct{ router.Outbox }{out}
@@ -95,7 +96,7 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 				stopped := make(chan error, 1)
 				go func() { stopped <- r.Run(t.Context()) }()
 				testutil.AwaitRunning(t, r, stopped)
-				require.Eventually(t, func() bool { return distinct(broker.sights()) == 4*2*3 }, wait, time.Millisecond, "lost=1: staged where no forwarder looks")
+				require.Eventually(t, func() bool { return distinct(broker.IDs()) == 4*2*3 }, wait, time.Millisecond, "lost=1: staged where no forwarder looks")
 				require.NoError(t, r.Close())
 				require.NoError(t, <-stopped)
 				for _, consumer := range []string{"plain", "batch", "accepted"} {
@@ -169,7 +170,7 @@ func TestC1_OutboxOfATenant(t *testing.T) {
 			work := uow.New(uow.SQLX(admin), dialect.Postgres)
 			in, out := inboxstore.New(work), outboxstore.New(work)
 			if forwards {
-				_, err := outboxstore.NewForwarder(out, &receiver{}, outboxstore.ForwarderConfig{})
+				_, err := outboxstore.NewForwarder(out, &fake.Publisher{}, outboxstore.ForwarderConfig{})
 				require.NoError(t, err)
 			}
 			for _, tenant := range []string{`"Acme"`, `bolt, public`} {

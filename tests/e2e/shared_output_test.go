@@ -20,6 +20,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	deliveries "github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -41,10 +42,10 @@ type outputFixture struct {
 func routedContext(t *testing.T) context.Context {
 	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	require.NoError(t, err)
-	in, seen := make(atHand, 1), make(chan context.Context, 1)
+	in, seen := make(fake.ManualSubscription, 1), make(chan context.Context, 1)
 	in <- message.NewMessage("a", nil)
 	close(in)
-	r.AddHandler("racer", "in", in, "out", nowhere{}, func(msg *message.Message) ([]*message.Message, error) {
+	r.AddHandler("racer", "in", in, "out", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
 		seen <- context.WithoutCancel(msg.Context())
 		return nil, nil
 	})

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"testing"
 
@@ -10,21 +9,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
-
-// atHand is a subscriber that hands over what it is given.
-type atHand chan *message.Message
-
-func (a atHand) Subscribe(context.Context, string) (<-chan *message.Message, error) { return a, nil }
-func (atHand) Close() error                                                         { return nil }
-
-// nowhere takes what nobody should publish.
-type nowhere struct{}
-
-func (nowhere) Publish(string, ...*message.Message) error { return nil }
-func (nowhere) Close() error                              { return nil }
 
 // A21, C1: each message sets its tenant's schema. What it returns goes into the outbox there, and not into that of the last one.
 func TestC1_A21_OutputOfEachTenant(t *testing.T) {
@@ -38,8 +26,8 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 	r, err := message.NewRouter(message.RouterConfig{}, nil)
 	require.NoError(t, err)
 	r.AddMiddleware(middleware.Shared(db.work, inboxstore.New(db.work), middleware.SharedConfig{Outbox: outboxstore.New(db.work)}))
-	in := make(atHand)
-	r.AddHandler("h", "in", in, "out", nowhere{}, func(msg *message.Message) ([]*message.Message, error) {
+	in := make(fake.ManualSubscription)
+	r.AddHandler("h", "in", in, "out", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
 		conn, err := db.work.Conn(msg.Context())
 		if err == nil {
 			_, err = conn.Exec(msg.Context(), `SET LOCAL search_path TO `+msg.Metadata.Get("tenant")+`, public`)

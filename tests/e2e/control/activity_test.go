@@ -22,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -143,16 +144,6 @@ func TestE10_ChainIsCountedWhileObserved(t *testing.T) {
 	}, "sqlite")
 }
 
-// historyPublisher rejects the topic invoices.
-type historyPublisher struct{ message.Publisher }
-
-func (historyPublisher) Publish(topic string, _ ...*message.Message) error {
-	if topic == "invoices" {
-		return outboxstore.Rejected(errors.New("no exchange"))
-	}
-	return nil
-}
-
 func TestE10_ForwarderIsCounted(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		out := s.outbox.(*outboxstore.Store)
@@ -160,7 +151,13 @@ func TestE10_ForwarderIsCounted(t *testing.T) {
 			_, err := out.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage(fmt.Sprint(i), nil)})
 			require.NoError(t, err)
 		}
-		f, err := outboxstore.NewForwarder(out, historyPublisher{}, outboxstore.ForwarderConfig{MaxRejections: 1})
+		publisher := fake.PublisherFunc(func(topic string, _ ...*message.Message) error {
+			if topic == "invoices" {
+				return outboxstore.Rejected(errors.New("no exchange"))
+			}
+			return nil
+		})
+		f, err := outboxstore.NewForwarder(out, publisher, outboxstore.ForwarderConfig{MaxRejections: 1})
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -49,7 +50,7 @@ func cancelInHandlers(t *testing.T, s stores) {
 	}
 	r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off, Retry: router.Retry{Tries: 1}}, nil)
 	require.NoError(t, err)
-	shared, batch := make(cancelBroker), make(cancelBroker)
+	shared, batch := make(fake.Subscription), make(fake.Subscription)
 	r.AddConsumerHandler("shared", "paid", router.Configure(shared, router.SubscriberConfig{
 		Batch: 2, OnDead: func(ctx context.Context, _ inbox.Dead) error { return cancel(ctx, "hook") },
 	}), func(msg *message.Message) error { return cancel(msg.Context(), msg.UUID) })
@@ -61,8 +62,8 @@ func cancelInHandlers(t *testing.T, s stores) {
 			return nil, err
 		})
 	cancelRunRouter(t, r)
-	shared.deliver(t, message.NewMessage("shared good", nil), message.NewMessage("shared bad", nil))
-	batch.deliver(t, message.NewMessage("batch good", nil), message.NewMessage("batch bad", nil))
+	deliverAcked(t, shared, message.NewMessage("shared good", nil), message.NewMessage("shared bad", nil))
+	deliverAcked(t, batch, message.NewMessage("batch good", nil), message.NewMessage("batch bad", nil))
 	for id, canceled := range want {
 		require.Equal(t, canceled, f.find(id)[0].State == inbox.StateCanceled, id)
 		require.Equal(t, canceled, o.find(id)[0].State == inbox.StateCanceled, id)

@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -25,7 +26,7 @@ func startEraser(f inboxFixture, before func()) (yielded func() bool) {
 	r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 	require.NoError(f.t, err)
 	outbox := newOutboxRig(f.t, f.stores)
-	r.AddConsumerHandler(f.consumer, "orders", make(cancelBroker), func(msg *message.Message) error {
+	r.AddConsumerHandler(f.consumer, "orders", make(fake.Subscription), func(msg *message.Message) error {
 		before()
 		_, inboxErr := f.store.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
 		if errors.Is(inboxErr, inbox.ErrInFlight) && strings.Contains(inboxErr.Error(), "another handler locks") {

@@ -10,13 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 // A middleware rejects the redelivery before its tenant is known, and the redelivery replaces the dead message.
 func TestF5_RedeliveryKeepsTheTenantOfAMessageWithoutAKey(t *testing.T) {
 	withRealClock(t, func(t *testing.T, s stores) {
-		f, broker := newInboxFixture(t, s), make(cancelBroker)
+		f, broker := newInboxFixture(t, s), make(fake.Subscription)
 		r, err := router.New(router.Config{
 			Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off,
 			Retry: router.Retry{Tries: 1, Aside: router.On, Pauses: []time.Duration{time.Millisecond}},
@@ -36,7 +37,7 @@ func TestF5_RedeliveryKeepsTheTenantOfAMessageWithoutAKey(t *testing.T) {
 		f.awaitState("order", inbox.StateDead)
 		again := message.NewMessage("order", []byte(f.secret))
 		again.Metadata.Set("via", "broker")
-		broker.deliver(t, again)
+		deliverAcked(t, broker, again)
 		pauseAwait(t, "the dead redelivery", func() bool {
 			found := f.find("order")
 			return len(found) == 1 && found[0].State == inbox.StateDead && strings.Contains(found[0].LastError, "broker")

@@ -14,22 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// cancelBroker is a subscriber for one subscription, whose messages a test sends.
-type cancelBroker chan *message.Message
-
-func (b cancelBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	context.AfterFunc(ctx, func() { close(b) })
-	return b, nil
-}
-
-func (cancelBroker) Close() error { return nil }
-
-// deliver sends the messages, and requires that all are acked.
-func (b cancelBroker) deliver(t *testing.T, messages ...*message.Message) {
+// deliverAcked sends the messages, and requires that all are acked.
+func deliverAcked(t *testing.T, b fake.Subscription, messages ...*message.Message) {
 	t.Helper()
 	for _, msg := range messages {
 		b <- msg
@@ -78,7 +69,7 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 			return next(msg)
 		}
 	})
-	broker, calls := make(cancelBroker), new(atomic.Int64)
+	broker, calls := make(fake.Subscription), new(atomic.Int64)
 	r.AddConsumerHandler(f.consumer, "orders", router.Configure(broker, router.SubscriberConfig{
 		IdempotencyKey: func(msg *message.Message) (string, string) { return msg.Metadata["tenant"], "" },
 		Retry:          router.Retry{Tries: 1, Aside: router.On, Pauses: []time.Duration{time.Hour}},
@@ -92,7 +83,7 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 		f.t.Helper()
 		msg := message.NewMessage(id, []byte("secret of "+tenant))
 		msg.Metadata = message.Metadata{"tenant": tenant, "steps": steps, "email": string(msg.Payload)}
-		broker.deliver(f.t, msg)
+		deliverAcked(f.t, broker, msg)
 	}, calls
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -23,7 +24,7 @@ func eraseAfter(f inboxFixture, before func(context.Context)) <-chan error {
 	}, nil)
 	require.NoError(f.t, err)
 	results := make(chan error, 100)
-	r.AddConsumerHandler(f.consumer, "orders", make(cancelBroker), func(msg *message.Message) error {
+	r.AddConsumerHandler(f.consumer, "orders", make(fake.Subscription), func(msg *message.Message) error {
 		before(msg.Context())
 		_, err := f.store.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
 		results <- err

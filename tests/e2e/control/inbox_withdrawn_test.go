@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -268,7 +269,7 @@ func TestF5_ErasureEndsTheImmediateRetriesOfALeasedHandler(t *testing.T) {
 		}, nil)
 		require.NoError(t, err)
 		var started startLog
-		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(cancelBroker), router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
+		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(fake.Subscription), router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
 			if started.add(msg.UUID); msg.UUID == "last" {
 				return nil
 			}
@@ -287,7 +288,7 @@ func TestF5_ErasureEndsTheImmediateRetriesOfALeasedHandler(t *testing.T) {
 // closer is a consumer whose handler erases the tenant of its message, in the inbox and the outbox.
 type closer struct {
 	inboxFixture
-	broker  cancelBroker
+	broker  fake.Subscription
 	eraseIn func(ctx context.Context, tenant string) error
 }
 
@@ -295,7 +296,7 @@ type closer struct {
 // ID contains "dead" leaves the erasure to the dead hook.
 func newCloser(f inboxFixture, mode string) closer {
 	t, o := f.t, newOutboxRig(f.t, f.stores)
-	c := closer{inboxFixture: f, broker: make(cancelBroker)}
+	c := closer{inboxFixture: f, broker: make(fake.Subscription)}
 	c.eraseIn = func(ctx context.Context, tenant string) error {
 		_, err := f.store.Erase(ctx, inbox.Erasure{Tenant: tenant})
 		if err == nil {
@@ -372,7 +373,7 @@ func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 				_, err = c.store.AcceptOwn(t.Context(), together[3])
 				require.NoError(t, err)
 				for _, tenant := range sent {
-					c.broker.deliver(t, message.NewMessage(tenant, []byte(c.of(tenant).secret)))
+					deliverAcked(t, c.broker, message.NewMessage(tenant, []byte(c.of(tenant).secret)))
 				}
 				for _, tenant := range tenants {
 					state := inbox.StateHandled
@@ -399,7 +400,7 @@ func TestF5_SharedTransactionStartsNoHandlerAfterAnErasure(t *testing.T) {
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 		require.NoError(t, err)
 		var closing atomic.Value // the transaction that erases
-		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(cancelBroker), router.SubscriberConfig{Batch: 8}), func(msg *message.Message) error {
+		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(fake.Subscription), router.SubscriberConfig{Batch: 8}), func(msg *message.Message) error {
 			conn, err := s.work.Conn(msg.Context())
 			if err != nil || msg.UUID != "2" {
 				shared := closing.Load() == conn // the same transaction, not merely an equal one

@@ -26,6 +26,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -41,7 +42,7 @@ type optionalService struct {
 	t       *testing.T
 	owner   *database
 	input   message.Publisher
-	output  *topicBroker
+	output  *fake.Publisher
 	metrics *sdkmetric.ManualReader
 	log     *testlog.Logger
 	stop    func()
@@ -53,7 +54,7 @@ func startOptionalService(t *testing.T, owner *database, work *uow.UnitOfWork) *
 	s := &optionalService{
 		stores: stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work)},
 		t:      t, owner: owner, input: broker, metrics: sdkmetric.NewManualReader(), log: testlog.New(),
-		output: &topicBroker{before: func(msg *message.Message) error {
+		output: &fake.Publisher{Before: func(msg *message.Message) error {
 			if strings.HasPrefix(msg.UUID, "bad") {
 				return outboxstore.Rejected(errors.New("bad order"))
 			}
@@ -100,7 +101,7 @@ func (s *optionalService) requireWorking() {
 	require.NoError(t, s.input.Publish("orders", message.NewMessage(good, nil), message.NewMessage(bad, nil)))
 	topicAppend(t, s.stores, "invoices", "", bad)
 	s.await(func() bool {
-		return slices.Contains(s.output.ids(), good) && s.count(`SELECT count(*) FROM inbox_stored WHERE state = 'dead'`) == s.rounds &&
+		return slices.Contains(s.output.IDs(), good) && s.count(`SELECT count(*) FROM inbox_stored WHERE state = 'dead'`) == s.rounds &&
 			s.count(`SELECT count(*) FROM outbox_messages WHERE state = 'dead'`) == s.rounds
 	})
 	_, findErr := s.inbox.(*inboxstore.Store).Find(ctx, inbox.Lookup{MessageID: good})

@@ -1,27 +1,18 @@
 package control_test
 
 import (
-	"context"
 	"testing"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// pauseOpaque is a subscriber about which the router knows nothing.
-type pauseOpaque func(context.Context, string) (<-chan *message.Message, error)
-
-func (s pauseOpaque) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	return s(ctx, topic)
-}
-func (pauseOpaque) Close() error { return nil }
-
 // pauseDiscarding is a subscriber whose nacks remove the message, as with NoRequeueOnNack.
-type pauseDiscarding struct{ pauseOpaque }
+type pauseDiscarding struct{ fake.SubscriberFunc }
 
 func (pauseDiscarding) DeadLetters(int) bool { return true }
 
@@ -32,7 +23,7 @@ func TestF1_UnknownSubscriberGetsNoNacks(t *testing.T) {
 				var runs pauseRuns
 				broker, ids := newPauseBroker(1), pauseIDs(3)
 				pauseBilling(t, s)
-				if subscriber := pauseOpaque(broker.Subscribe); name == "chain" {
+				if subscriber := fake.SubscriberFunc(broker.Subscribe); name == "chain" {
 					startPauseChain(t, s, subscriber, "orders", middleware.RetryPolicy{}, runs.handle)
 				} else {
 					startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", subscriber, runs.handle) })

@@ -21,13 +21,13 @@ type recurringDeployments struct {
 
 // run runs a release until its schedule has caught up, and returns the number of ticks that it sent.
 func (d recurringDeployments) run(service string, schedule router.Recurring, caughtUp func() bool) int {
-	before := len(d.broker.all())
+	before := d.broker.Count()
 	stop := d.start(service, schedule)
 	topicEventually(d.t, caughtUp)
 	stop()
 	_, err := topicForwarder(d.t, d.stores.outbox, &d.broker, outboxstore.ForwarderConfig{DeleteForwarded: true}).RunOnce(d.t.Context())
 	require.NoError(d.t, err)
-	return len(d.broker.all()) - before
+	return d.broker.Count() - before
 }
 
 func (d recurringDeployments) year(year int) string {
@@ -197,7 +197,7 @@ func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
 			s := db.stores()
 			d := recurringDeployments{newRecurringReplicas(t, s), s}
 			d.start("", router.Recurring{Name: "job", Cron: "* * * * * *", Topic: "jobs"})
-			d.broker.await(t, 1)
+			awaitPublished(t, &d.broker, 1)
 			require.NoError(t, migrate.Up(t.Context(), db.db, db.dialect))
 			topicEventually(t, d.has("outbox_messages_recurring", "since IS NULL"))
 			require.Equal(t, 1, d.log.Count("error", "recurring_definitions_unavailable"), d.log)

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -22,7 +23,7 @@ import (
 type recurringReplicas struct {
 	t      *testing.T
 	outbox router.Outbox
-	broker topicBroker
+	broker fake.Publisher
 	log    *testlog.Logger
 }
 
@@ -46,7 +47,7 @@ func (r *recurringReplicas) runFor(d time.Duration, schedule router.Recurring) {
 }
 
 func (r *recurringReplicas) ticks() (ticks []time.Time) {
-	for _, msg := range r.broker.all() {
+	for _, msg := range r.broker.Messages() {
 		tick, ok := router.Tick(msg)
 		require.True(r.t, ok)
 		ticks = append(ticks, tick)
@@ -94,7 +95,7 @@ func TestF4_ReplicasSendEachTickOnce(t *testing.T) {
 				Name: " beat ", Cron: "* * * * * *", Topic: "beats", Payload: []byte(payload), Metadata: message.Metadata{"kind": "test"},
 			}))
 		}
-		r.broker.await(t, 3)
+		awaitPublished(t, &r.broker, 3)
 		for _, stop := range stops {
 			stop()
 		}
@@ -102,7 +103,7 @@ func TestF4_ReplicasSendEachTickOnce(t *testing.T) {
 		require.NoError(t, err)
 		recurringRequireEverySecond(t, r.ticks())
 		require.True(t, r.ticks()[0].After(began), "a new schedule has no past ticks")
-		msg := r.broker.all()[0]
+		msg := r.broker.Messages()[0]
 		require.Contains(t, []string{"old", "new"}, string(msg.Payload))
 		require.Subset(t, msg.Metadata, message.Metadata{"kind": "test", "watermill-inbox-schedule": "beat"})
 		require.Equal(t, 1, r.log.Count("error", "recurring_failed"), r.log)
@@ -170,7 +171,7 @@ func TestF4_ServicesHaveSeparateProgress(t *testing.T) {
 			yearly.Topic = service
 			r.start(service, yearly)
 		}
-		r.broker.await(t, 2)
+		awaitPublished(t, &r.broker, 2)
 		require.Equal(t, "01-01 01-01", r.times("01-02"))
 		require.Equal(t, 3, count())
 	})

@@ -17,54 +17,20 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 )
 
-// topicBroker records the published messages. before, if set, runs first and can fail the call.
-type topicBroker struct {
-	before func(*message.Message) error
-
-	mu       sync.Mutex
-	messages []*message.Message
-}
-
-func (b *topicBroker) Publish(_ string, messages ...*message.Message) error {
-	if b.before != nil {
-		if err := b.before(messages[0]); err != nil {
-			return err
-		}
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.messages = append(b.messages, messages...)
-	return nil
-}
-
-func (*topicBroker) Close() error { return nil }
-
-func (b *topicBroker) all() []*message.Message {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return slices.Clone(b.messages)
-}
-
-func (b *topicBroker) ids() (ids []string) {
-	for _, msg := range b.all() {
-		ids = append(ids, msg.UUID)
-	}
-	return ids
-}
-
-func (b *topicBroker) await(t *testing.T, n int) {
+func awaitPublished(t *testing.T, b *fake.Publisher, n int) {
 	t.Helper()
-	topicEventually(t, func() bool { return len(b.all()) >= n })
+	topicEventually(t, func() bool { return b.Count() >= n })
 }
 
 // topicGroupBroker makes the forwarder publish in groups.
-type topicGroupBroker struct{ *topicBroker }
+type topicGroupBroker struct{ *fake.Publisher }
 
 func (b topicGroupBroker) PublishEach(topic string, messages ...*message.Message) (errs []error) {
 	for _, msg := range messages {
@@ -142,12 +108,12 @@ func TestF2_RunOnceSkipsPausedTopics(t *testing.T) {
 		topicPause(t, s, "orders.*")
 		for i, source := range []outboxstore.Source{s.outbox, &topicOpaque{Source: s.outbox}} {
 			topicAppend(t, s, "mail", "", fmt.Sprint(i))
-			broker := &topicBroker{}
+			broker := &fake.Publisher{}
 			_, err := topicForwarder(t, source, broker, outboxstore.ForwarderConfig{Batch: 5}).RunOnce(t.Context())
 			require.NoError(t, err)
-			require.Equal(t, []string{fmt.Sprint(i)}, broker.ids(), "the first claim must pass the paused backlog")
+			require.Equal(t, []string{fmt.Sprint(i)}, broker.IDs(), "the first claim must pass the paused backlog")
 		}
-		f := topicForwarder(t, &topicOpaque{Source: s.outbox}, &topicBroker{}, outboxstore.ForwarderConfig{})
+		f := topicForwarder(t, &topicOpaque{Source: s.outbox}, &fake.Publisher{}, outboxstore.ForwarderConfig{})
 		topicAppend(t, s, "mail", "", "last")
 		topicPause(t, s, "*")
 		for _, step := range []struct {
@@ -170,7 +136,7 @@ func TestF2_ClaimedRowsAreReleasedWithoutAnAttempt(t *testing.T) {
 		topicAppend(t, s, "orders", "", "unkeyed")
 		publishing, proceed, log := make(chan struct{}), make(chan struct{}), testlog.New()
 		var calls atomic.Int32
-		broker := &topicBroker{before: func(*message.Message) error {
+		broker := &fake.Publisher{Before: func(*message.Message) error {
 			if calls.Add(1) > 1 {
 				return nil
 			}
@@ -192,13 +158,13 @@ func TestF2_ClaimedRowsAreReleasedWithoutAnAttempt(t *testing.T) {
 		}
 		close(proceed)
 		topicAppend(t, s, "mail", "", "other")
-		broker.await(t, 1)
-		require.Equal(t, []string{"other"}, broker.ids())
+		awaitPublished(t, broker, 1)
+		require.Equal(t, []string{"other"}, broker.IDs())
 
 		topicResume(t, s, "orders")
-		broker.await(t, 4)
+		awaitPublished(t, broker, 4)
 		stop()
-		require.Equal(t, []string{"other", "paused", "behind"}, slices.DeleteFunc(broker.ids(), func(id string) bool { return id == "unkeyed" }))
+		require.Equal(t, []string{"other", "paused", "behind"}, slices.DeleteFunc(broker.IDs(), func(id string) bool { return id == "unkeyed" }))
 		require.Equal(t, 1, log.Count("info", "outbox_topic_paused"), log)
 		require.Equal(t, 1, log.Count("info", "outbox_topic_resumed"), log)
 		require.False(t, log.Has("error", "lease"), log)
@@ -233,7 +199,7 @@ func TestF2_PauseAndResumeTakeEffectWithinFiveSeconds(t *testing.T) {
 				const total = 600
 				topicAppend(t, s, "orders", "", topicIDs("order", total)...)
 				source := &topicRemote{Source: s.outbox}
-				broker := &topicBroker{before: func(*message.Message) error { time.Sleep(30 * time.Millisecond); return nil }}
+				broker := &fake.Publisher{Before: func(*message.Message) error { time.Sleep(30 * time.Millisecond); return nil }}
 				var publisher message.Publisher = broker
 				if name == "groups" {
 					publisher = topicGroupBroker{broker}
@@ -243,17 +209,17 @@ func TestF2_PauseAndResumeTakeEffectWithinFiveSeconds(t *testing.T) {
 				source.paused.Store(true)
 				source.failing.Store(name == "unreadable")
 				time.Sleep(5 * time.Second)
-				published := len(broker.all())
+				published := broker.Count()
 				time.Sleep(time.Minute)
-				require.Len(t, broker.all(), published)
+				require.Len(t, broker.Messages(), published)
 				require.Len(t, topicPending(t, s), total-published)
 
 				source.paused.Store(false)
 				source.failing.Store(false)
 				time.Sleep(5*time.Second + 50*time.Millisecond)
-				require.Greater(t, len(broker.all()), published)
-				broker.await(t, total)
-				require.ElementsMatch(t, topicIDs("order", total), broker.ids())
+				require.Greater(t, broker.Count(), published)
+				awaitPublished(t, broker, total)
+				require.ElementsMatch(t, topicIDs("order", total), broker.IDs())
 				require.Less(t, source.queries.Load(), int32(total/5))
 			})
 		})
@@ -264,7 +230,7 @@ func TestF2_SlowPauseQueryIsNotRepeatedForEachMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
 		topicAppend(t, s, "orders", "", topicIDs("order", 20)...)
 		source := &topicRemote{Source: s.outbox, latency: 3 * time.Second}
-		n, err := topicForwarder(t, source, &topicBroker{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
+		n, err := topicForwarder(t, source, &fake.Publisher{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, 20, n)
 		require.EqualValues(t, 1, source.queries.Load())
@@ -273,7 +239,7 @@ func TestF2_SlowPauseQueryIsNotRepeatedForEachMessage(t *testing.T) {
 
 func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
-		broker, reader := &topicBroker{}, sdkmetric.NewManualReader()
+		broker, reader := &fake.Publisher{}, sdkmetric.NewManualReader()
 		topicPause(t, s, "orders.eu")
 		for _, topic := range []string{"orders.eu", "orders.us", "mail"} {
 			topicAppend(t, s, topic, "", topic)
@@ -285,7 +251,7 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 		require.NoError(t, err)
 		stop := topicRun(t, r.Run)
 		time.Sleep(time.Minute)
-		require.ElementsMatch(t, []string{"orders.us", "mail"}, broker.ids())
+		require.ElementsMatch(t, []string{"orders.us", "mail"}, broker.IDs())
 
 		var data metricdata.ResourceMetrics
 		require.NoError(t, reader.Collect(t.Context(), &data))
@@ -308,23 +274,23 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	t.Parallel()
 	d := unmigrated(t, "sqlite")
-	s, broker, log := d.stores(), &topicBroker{}, testlog.New()
+	s, broker, log := d.stores(), &fake.Publisher{}, testlog.New()
 	r, err := router.New(router.Config{
 		Outbox: s.outbox, Publisher: broker, Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
 	}, log)
 	require.NoError(t, err)
 	topicRun(t, r.Run)
 	topicAppend(t, s, "orders", "", "before")
-	broker.await(t, 1)
+	awaitPublished(t, broker, 1)
 	topicEventually(t, func() bool { return log.Has("error", "recurring_unavailable", "migrate up") })
 
 	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
 	topicPause(t, s, "orders")
 	topicAppend(t, s, "orders", "", "after")
-	broker.await(t, 2)
-	_, isTick := router.Tick(broker.all()[1])
+	awaitPublished(t, broker, 2)
+	_, isTick := router.Tick(broker.Messages()[1])
 	require.True(t, isTick)
-	require.NotContains(t, broker.ids(), "after")
+	require.NotContains(t, broker.IDs(), "after")
 	require.Equal(t, 1, log.Count("error", "outbox_pauses_unreadable"), log)
 	require.Equal(t, 1, log.Count("error", "recurring_unavailable"), log)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -71,22 +72,14 @@ func TestA23_RescueIsImpossibleWithoutAnInbox(t *testing.T) {
 	})
 }
 
-// failingBroker fails to subscribe.
-type failingBroker struct{ message.Subscriber }
-
-func (failingBroker) Subscribe(context.Context, string) (<-chan *message.Message, error) {
-	return nil, errDown
-}
-
-func (failingBroker) Close() error { return nil }
-
 // Watermill subscribes in random order. If the limited broker is first, its rescue must complete.
 func TestA23_FailedStartupFinishesTheRescue(t *testing.T) {
 	for rescued := false; !rescued && !t.Failed(); {
 		inMemory(t, func(t *testing.T, a *app) {
 			r, b, done := a.newRouter(), newLimitedBroker(t), make(chan error, 1)
 			r.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler)
-			r.AddConsumerHandler("mail", "orders", failingBroker{}, a.handler)
+			failing := fake.SubscriberFunc(func(context.Context, string) (<-chan *message.Message, error) { return nil, errDown })
+			r.AddConsumerHandler("mail", "orders", failing, a.handler)
 			go func() { done <- r.Run(t.Context()) }()
 			advance(time.Second)
 			if rescued = len(b.subscribed) > 0; rescued {
