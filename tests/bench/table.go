@@ -44,7 +44,7 @@ func writeReport(out io.Writer, f facts, results []result, o options) {
 	if !o.short {
 		p("\n%d targets met, %d missed.", met, missed)
 	}
-	p("\nCounted, not timed, by tests: round trips a message (H6) by TestH6_RoundTrips in tests/e2e, allocations a message (A1) by")
+	p("\nCounted, not timed, by tests: round trips a message (H6) by TestH6_RoundTrips in tests/e2e/inbox, allocations a message (A1) by")
 	p("TestAllocations and BenchmarkDelivery in middleware.")
 }
 

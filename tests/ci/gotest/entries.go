@@ -43,7 +43,7 @@ type entry struct {
 	// dirs are the packages, relative to the repository root.
 	// An entry without dirs runs the tagged tests of every package that no other tagged entry lists.
 	dirs   []string
-	files  string // pattern for the names of the test files; default: all
+	files  string // pattern for the paths of the test files; default: all
 	skip   string // pattern for go test -skip
 	short  bool   // skip the tests that call testutil.Extended
 	tagged bool   // add the build tag matrix
@@ -56,7 +56,7 @@ var entries = []entry{
 	mysqlSuites("8.4"),
 	mysqlSuites("9"),
 	{name: "rabbitmq-4.2", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"router/rabbitmq", "router/rabbitmq/amqpv3"}},
-	{name: "rabbitmq-4.2-e2e", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"tests/e2e"}, files: "rabbitmq|deadletter|outage|cli_forward"},
+	{name: "rabbitmq-4.2-e2e", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"tests/e2e/rabbitmq", "tests/e2e/cli"}, files: "rabbitmq/|cli/forward"},
 	{name: "rabbitmq-cluster", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"tests/e2e/matrix/rabbitmq"}, tagged: true},
 	{name: "mysql-clusters", servers: []release{mysql("8.4"), galera}, dirs: []string{"tests/e2e/matrix/mysql"}, tagged: true},
 	{name: "shards", servers: []release{postgres("18"), rabbitMQ}, dirs: []string{"tests/e2e/matrix/shards"}, tagged: true},
@@ -145,5 +145,5 @@ func (e entry) includes(file testFile) bool {
 	if e.dirs == nil {
 		return file.tagged && !slices.ContainsFunc(entries, func(other entry) bool { return other.tagged && slices.Contains(other.dirs, file.dir) })
 	}
-	return slices.Contains(e.dirs, file.dir) && (e.tagged || !file.tagged) && regexp.MustCompile(e.files).MatchString(file.name)
+	return slices.Contains(e.dirs, file.dir) && (e.tagged || !file.tagged) && regexp.MustCompile(e.files).MatchString(file.dir+"/"+file.name)
 }

@@ -58,9 +58,9 @@ func TestEveryPackageIsInATier(t *testing.T) {
 func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
-	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/bench", library + "/tests/e2e"})
+	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/bench", library + "/tests/e2e/inbox"})
 	assert.Equal(t, []string{"-v", library + "/tests/bench"}, commands[build{noRace: true}].Args[3:])
-	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e"}, commands[build{}].Args[3:])
+	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[build{}].Args[3:])
 }
 
 func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
@@ -82,7 +82,7 @@ func TestOnlyRepeatedPackagesAreOmitted(t *testing.T) {
 	repeated, err := extended.list("../../..")
 	require.NoError(t, err)
 	assert.Positive(t, found.omit(repeated))
-	assert.NotContains(t, found.paths, library+"/tests/e2e")
+	assert.NotContains(t, found.paths, library+"/tests/e2e/inbox")
 	assert.Contains(t, found.paths, library+"/uow", "the extended tier uses other dependency versions")
 	assert.Contains(t, found.paths, library+"/examples/orm", "the extended tier excludes it")
 }

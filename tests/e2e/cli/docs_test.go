@@ -1,0 +1,41 @@
+package cli_test
+
+import (
+	"os"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// C1: the statements that docs/command-line.md gives to producers in other languages make rows that
+// are due at once and can be decoded.
+func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
+	text, err := os.ReadFile("../../../docs/command-line.md")
+	require.NoError(t, err)
+	statements := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
+	require.Len(t, statements, 3) // the third is that of MySQL, which tests/e2e/mysql runs
+	for _, database := range fixture.Databases {
+		t.Run(database.Name, func(t *testing.T) {
+			statement := map[string]string{"postgres": statements[0][1], "sqlite": statements[1][1]}[database.Name]
+			db := database.Open(t)
+			if database.Name == "postgres" {
+				statement = `DO $$ BEGIN IF to_regproc('gen_random_uuid') IS NULL THEN CREATE EXTENSION pgcrypto; END IF; END $$;` + statement
+			}
+			_, err := db.Exec(statement)
+			require.NoError(t, err)
+			broker := &fake.Publisher{}
+			f, err := outboxstore.NewForwarder(outboxstore.New(uow.New(uow.SQLX(db), database.Dialect)), broker, outboxstore.ForwarderConfig{})
+			require.NoError(t, err)
+			n, err := f.RunOnce(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, 1, n)
+			require.NotEmpty(t, broker.IDs()[0])
+		})
+	}
+}

@@ -1,0 +1,160 @@
+package inbox_test
+
+import (
+	"context"
+	"database/sql"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/components/cqrs"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// OrderPlaced and OrderCharged are the events of the test.
+type (
+	OrderPlaced  struct{ ID string }
+	OrderCharged struct{ ID string }
+)
+
+// A12: Watermill's EventBus and EventProcessor, on the embedded router and unchanged, get the
+// unit of work, the inbox, the outbox, the closing and the checks at the start.
+func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
+	t.Parallel()
+	for _, d := range fixture.Databases {
+		t.Run(d.Name, func(t *testing.T) {
+			db := d.Open(t)
+			work := uow.New(uow.SQLX(db), d.Dialect)
+			outbox := outboxstore.New(work)
+			broker := fixture.Twice{GoChannel: gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)}
+			defer broker.Close()
+			log := testlog.New()
+			r, err := router.New(router.Config{
+				UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker,
+			}, log)
+			require.NoError(t, err)
+
+			bus := eventBus(t, outbox.Publisher())
+			processor, err := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
+				GenerateSubscribeTopic: func(p cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return p.EventName, nil },
+				SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
+					return router.Configure(struct{ message.Subscriber }{broker}, router.SubscriberConfig{}), nil
+				},
+				Marshaler: cqrs.JSONMarshaler{},
+			})
+			require.NoError(t, err)
+
+			var failures atomic.Int32
+			begun, finish := make(chan bool), make(chan bool)
+			require.NoError(t, processor.AddHandlers(
+				cqrs.NewEventHandler("billing", func(ctx context.Context, e *OrderPlaced) error {
+					if err := record(ctx, "billing", e.ID); err != nil {
+						return err
+					}
+					if err := bus.Publish(ctx, OrderCharged(*e)); err != nil {
+						return err
+					}
+					if failures.Add(1) == 1 {
+						return fixture.ErrPlanned // the charge and the event must go, and come back once
+					}
+					return nil
+				}),
+				cqrs.NewEventHandler("shipping", func(ctx context.Context, e *OrderCharged) error {
+					if e.ID == "last" {
+						begun <- true
+						<-finish
+					}
+					return record(ctx, "shipping", e.ID)
+				}),
+			))
+
+			stopped := make(chan error, 1)
+			go func() { stopped <- r.Run(t.Context()) }()
+			testutil.AwaitRunning(t, r, stopped)
+			place := func(id string) {
+				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return bus.Publish(ctx, OrderPlaced{ID: id}) }, uow.Retry(100)))
+			}
+			for i := range 20 {
+				place(fixture.ID(i))
+			}
+			require.Eventually(t, func() bool { return fixture.Effects(t, db, "shipping") == 20 }, fixture.Timeout, 10*time.Millisecond)
+
+			// Closing: the handler that has begun may finish and commit.
+			place("last")
+			<-begun
+			closed := make(chan error, 1)
+			go func() { closed <- r.Close() }()
+			require.Eventually(t, func() bool {
+				return log.Has("info", "Closing router")
+			}, fixture.Timeout, time.Millisecond)
+			close(finish)
+			require.NoError(t, <-closed)
+			require.NoError(t, <-stopped)
+			require.Equal(t, 21, fixture.Effects(t, db, "billing"))
+			require.Equal(t, 21, fixture.Effects(t, db, "shipping"))
+			testutil.RequireIdle(t, db)
+		})
+	}
+}
+
+func eventBus(t *testing.T, publisher message.Publisher) *cqrs.EventBus {
+	bus, err := cqrs.NewEventBusWithConfig(publisher, cqrs.EventBusConfig{
+		GeneratePublishTopic: func(p cqrs.GenerateEventPublishTopicParams) (string, error) { return p.EventName, nil },
+		Marshaler:            cqrs.JSONMarshaler{},
+	})
+	require.NoError(t, err)
+	return bus
+}
+
+// A14: the checks at the start hold for handlers of a cqrs processor too.
+func TestA14_MissingTablesFailTheStart(t *testing.T) {
+	for _, d := range fixture.Databases {
+		t.Run(d.Name, func(t *testing.T) {
+			db := d.Open(t)
+			_, err := db.Exec(`UPDATE inbox_schema SET version = 0`)
+			require.NoError(t, err)
+			work := uow.New(uow.SQLX(db), d.Dialect)
+			start := func() error {
+				r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
+				require.NoError(t, err)
+				return r.Run(t.Context())
+			}
+			require.ErrorContains(t, start(), "the tables are at version 0, but this release requires version 1; run the migrations")
+			_, err = db.Exec(`UPDATE inbox_schema SET version = 99`)
+			require.NoError(t, err)
+			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
+			require.NoError(t, err)
+			ended := make(chan error, 1)
+			go func() { ended <- r.Run(t.Context()) }()
+			select {
+			case <-r.Running(): // the release before, in a rolling deployment
+			case err := <-ended:
+				require.FailNow(t, "refused on newer tables", "%v", err)
+			}
+			require.NoError(t, r.Close())
+			require.NoError(t, <-ended)
+			_, err = db.Exec(`DROP TABLE inbox_schema`)
+			require.NoError(t, err)
+			require.ErrorContains(t, start(), "the tables do not exist")
+		})
+	}
+}
+
+func record(ctx context.Context, consumer, id string) error {
+	tx, err := uow.Tx[*sql.Tx](ctx)
+	if err != nil {
+		return err
+	}
+	_, err = tx.ExecContext(ctx, `INSERT INTO effects (consumer, message_id) VALUES ($1, $2)`, consumer, id)
+	return err
+}

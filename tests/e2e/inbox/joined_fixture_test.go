@@ -1,0 +1,133 @@
+package inbox_test
+
+import (
+	"context"
+	"database/sql"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmsql "github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/wmsqluow"
+)
+
+// joinedSite is a queue of watermill-sql in the database of the effects.
+type joinedSite struct {
+	db  *sqlx.DB
+	log *testlog.Logger
+	// deadline is the subscriber's AckDeadline.
+	deadline time.Duration
+	runs     atomic.Int32 // of the handler for the first message
+}
+
+func newJoinedSite(t *testing.T, deadline time.Duration) *joinedSite {
+	testutil.NeedsPostgres(t, 13, "watermill-sql")
+	db, _ := fixture.OpenPostgresDSN(t)
+	return &joinedSite{db: db, log: testlog.New(), deadline: deadline}
+}
+
+func (s *joinedSite) subscriber(t *testing.T) message.Subscriber {
+	subscriber, err := wmsql.NewSubscriber(s.db, wmsql.SubscriberConfig{
+		ConsumerGroup: "group", AckDeadline: &s.deadline, InitializeSchema: true,
+		PollInterval: 10 * time.Millisecond, ResendInterval: 10 * time.Millisecond, RetryInterval: 10 * time.Millisecond,
+		SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}, OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{},
+	}, nil)
+	require.NoError(t, err)
+	return subscriber
+}
+
+// publish puts messages 0 to n-1 into the queue, so that the subscriber reads them together.
+func (s *joinedSite) publish(t *testing.T, n int) {
+	publisher, err := wmsql.NewPublisher(s.db, wmsql.PublisherConfig{
+		SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}, AutoInitializeSchema: true,
+	}, nil)
+	require.NoError(t, err)
+	var messages []*message.Message
+	for i := range n {
+		messages = append(messages, fixture.Delivery(t.Context(), i))
+	}
+	require.NoError(t, publisher.Publish("orders", messages...))
+}
+
+// awaitOffset waits until the subscriber has committed that it took n messages.
+func (s *joinedSite) awaitOffset(t *testing.T, n int) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		var acked int
+		err := s.db.Get(&acked, `SELECT coalesce(max(offset_acked), 0) FROM watermill_offsets_orders`)
+		return err == nil && acked == n
+	}, 4*fixture.Timeout, 5*time.Millisecond, "%s", s.log)
+}
+
+// run runs a router with a handler that joins until the test ends.
+func (s *joinedSite) run(t *testing.T, cfg router.Config, add func(r *router.Router, joining message.Subscriber)) {
+	work := uow.New(uow.SQLX(s.db), dialect.Postgres)
+	if cfg.UnitOfWork == nil {
+		cfg.UnitOfWork = work
+	}
+	cfg.Inbox = inboxstore.New(cfg.UnitOfWork)
+	cfg.Retry.Interval = time.Millisecond
+	r, err := router.New(cfg, s.log)
+	require.NoError(t, err)
+	add(r, router.Configure(s.subscriber(t), router.SubscriberConfig{Joiner: wmsqluow.Joiner, EnableAccepted: router.Off}))
+	running(t, r)
+}
+
+// handler has its effect and then, in the first run for the first message, the trouble.
+func (s *joinedSite) handler(trouble func(ctx context.Context, tx *sql.Tx) error) message.NoPublishHandlerFunc {
+	return s.handlerOn(func(msg *message.Message) (*sql.Tx, error) { return uow.Tx[*sql.Tx](msg.Context()) }, trouble)
+}
+
+func (s *joinedSite) handlerOn(transaction func(*message.Message) (*sql.Tx, error), trouble func(context.Context, *sql.Tx) error) message.NoPublishHandlerFunc {
+	return func(msg *message.Message) error {
+		tx, err := transaction(msg)
+		if err != nil {
+			return err
+		}
+		if _, err = tx.ExecContext(msg.Context(), fixture.InsertOneEffect, "joined", msg.UUID); err != nil {
+			return err
+		}
+		if msg.UUID == fixture.ID(1) && s.runs.Add(1) == 1 {
+			return trouble(msg.Context(), tx)
+		}
+		return nil
+	}
+}
+
+// running runs a router, Watermill's or ours, until the test ends.
+func running(t *testing.T, r interface {
+	Run(ctx context.Context) error
+	Running() chan struct{}
+	Close() error
+}) {
+	stopped := make(chan error, 1)
+	go func() { stopped <- r.Run(context.Background()) }()
+	testutil.AwaitRunning(t, r, stopped)
+	t.Cleanup(func() {
+		require.NoError(t, r.Close())
+		require.NoError(t, <-stopped)
+	})
+}
+
+// runPlain runs a handler on Watermill's own router, in the subscriber's transaction as it is.
+func (s *joinedSite) runPlain(t *testing.T, trouble func(context.Context, *sql.Tx) error) {
+	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
+	require.NoError(t, err)
+	r.AddConsumerHandler("joined", "orders", s.subscriber(t), s.handlerOn(func(msg *message.Message) (*sql.Tx, error) {
+		tx, _ := wmsql.TxFromContext(msg.Context())
+		return tx, nil
+	}, trouble))
+	running(t, r)
+}

@@ -1,0 +1,182 @@
+package inbox_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+)
+
+// joinedTrouble is what a handler does in its first run, after its effect.
+type joinedTrouble struct {
+	name     string
+	deadline time.Duration
+	do       func(ctx context.Context, tx *sql.Tx) error
+	// fresh says that nothing is left of the transaction, so that the next run needs another one.
+	fresh bool
+}
+
+var joinedTroubles = []joinedTrouble{
+	{"fails", time.Minute, func(context.Context, *sql.Tx) error { return fixture.ErrPlanned }, false},
+	{"panics", time.Minute, func(context.Context, *sql.Tx) error { panic("planned") }, false},
+	{"bad statement", time.Minute, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `INSERT INTO no_such_table VALUES (1)`)
+		return err
+	}, false},
+	{"bad statement, its error swallowed", time.Minute, func(ctx context.Context, tx *sql.Tx) error {
+		_, _ = tx.ExecContext(ctx, `INSERT INTO no_such_table VALUES (1)`)
+		return nil
+	}, false},
+	{"bad statement, then fails for the same reason", time.Minute, func(ctx context.Context, tx *sql.Tx) error {
+		_, _ = tx.ExecContext(ctx, `INSERT INTO no_such_table VALUES (1)`)
+		_, err := tx.ExecContext(ctx, fixture.InsertOneEffect, "joined", "more")
+		return err
+	}, false},
+	{"waits until its context ends", 2 * time.Second, func(ctx context.Context, _ *sql.Tx) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}, false},
+	{"waits until its context ends and says nothing", 2 * time.Second, func(ctx context.Context, _ *sql.Tx) error {
+		<-ctx.Done()
+		return nil
+	}, false},
+	{"its context ends within a statement", 2 * time.Second, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `SELECT pg_sleep(60)`)
+		return err
+	}, true},
+	{"goes on writing past its deadline", 2 * time.Second, func(_ context.Context, tx *sql.Tx) error {
+		for {
+			// Whoever ends the transaction ends this; an effect may be written again before that.
+			if _, err := tx.Exec(`UPDATE effects SET consumer = consumer`); err != nil {
+				return nil
+			}
+			time.Sleep(time.Millisecond) // the pace of a handler that ignores its context
+		}
+	}, true},
+	{"rolls the transaction back", time.Minute, func(_ context.Context, tx *sql.Tx) error { return tx.Rollback() }, true},
+	{"rolls the transaction back by SQL", time.Minute, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `ROLLBACK`)
+		return err
+	}, true},
+	{"loses its connection", time.Minute, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `SELECT pg_terminate_backend(pg_backend_pid())`)
+		return err
+	}, true},
+}
+
+// A16: in watermill-sql's own transaction a handler that fails in any way has exactly one effect, and
+// so have the messages that were read together with its message. It is not run again in a
+// transaction that is dead.
+func TestA16_JoinedHandlerHasOneEffect(t *testing.T) {
+	t.Parallel()
+	for _, trouble := range joinedTroubles {
+		t.Run(trouble.name, func(t *testing.T) {
+			fresh, log := joinedWith(t, trouble)
+			// A machine that stands still for half a second can miss the short deadline, but not each time.
+			for tries := 1; fresh && !trouble.fresh && trouble.deadline < time.Minute && tries < 5; tries++ {
+				fresh, log = joinedWith(t, trouble)
+			}
+			require.Equal(t, trouble.fresh, fresh, "%s", log)
+		})
+	}
+}
+
+// joinedWith checks the effects, and reports whether a transaction was given up for a fresh one.
+func joinedWith(t *testing.T, trouble joinedTrouble) (fresh bool, log *testlog.Logger) {
+	s := newJoinedSite(t, trouble.deadline)
+	s.publish(t, 3)
+	s.run(t, router.Config{}, func(r *router.Router, joining message.Subscriber) {
+		r.AddConsumerHandler("joined", "orders", joining, s.handler(trouble.do))
+	})
+	s.awaitOffset(t, 3)
+	fixture.RequireOnce(t, s.db, "joined", 3)
+	require.Equal(t, 3, fixture.Effects(t, s.db, "joined"))
+	if trouble.deadline == time.Minute {
+		require.EqualValues(t, 2, s.runs.Load(), "runs for the message in trouble")
+	}
+	return s.log.Has("info", "joined transaction", "in a new transaction") || s.log.Has("error", "event=handler_ignores_cancellation"), s.log
+}
+
+// A16, the control: the same handlers, which write in watermill-sql's transaction without a joined
+// unit of work, leave what failed runs have written.
+func TestA16_WithoutJoiningFailedRunsLeaveTheirWrites(t *testing.T) {
+	for _, trouble := range joinedTroubles {
+		if trouble.name != "fails" && trouble.name != "waits until its context ends" {
+			continue
+		}
+		t.Run(trouble.name, func(t *testing.T) {
+			s := newJoinedSite(t, trouble.deadline)
+			s.publish(t, 3)
+			s.runPlain(t, trouble.do)
+			s.awaitOffset(t, 3)
+			require.Greater(t, fixture.Effects(t, s.db, "joined"), 3, "3 messages, and the failed run's")
+		})
+	}
+}
+
+// A16, the control for a broken transaction: watermill-sql delivers into it again and again, and
+// nothing comes of it until the deadline.
+func TestA16_WithoutJoiningADeadTransactionIsDeliveredInto(t *testing.T) {
+	s := newJoinedSite(t, time.Second)
+	s.publish(t, 3)
+	refused := 0
+	s.runPlain(t, func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, `INSERT INTO no_such_table VALUES (1)`)
+		for range 10 { // also when the deadline comes meanwhile
+			if _, again := tx.Exec(fixture.InsertOneEffect, "joined", fixture.ID(1)); again != nil {
+				refused++
+			}
+		}
+		return err
+	})
+	s.awaitOffset(t, 3)
+	require.Equal(t, 10, refused, "each further statement failed")
+}
+
+// A9, A16: a handler that commits the joined transaction itself has handled the message, together
+// with its inbox row: its redelivery is skipped. When it fails afterwards nothing can make up for it any
+// more, and the log says so.
+func TestA9_A16_HandlerCommitsTheJoinedTransaction(t *testing.T) {
+	for name, result := range map[string]error{"and succeeds": nil, "and fails": fixture.ErrPlanned} {
+		t.Run(name, func(t *testing.T) {
+			s := newJoinedSite(t, time.Minute)
+			s.publish(t, 3)
+			s.run(t, router.Config{}, func(r *router.Router, joining message.Subscriber) {
+				r.AddConsumerHandler("joined", "orders", joining, s.handler(func(_ context.Context, tx *sql.Tx) error {
+					return errors.Join(tx.Commit(), result)
+				}))
+			})
+			s.awaitOffset(t, 3)
+			fixture.RequireOnce(t, s.db, "joined", 3)
+			require.EqualValues(t, 1, s.runs.Load())
+			if result == nil {
+				require.True(t, s.log.Has("info", "WARNING: the handler committed the transaction itself", fixture.ID(1)), "%s", s.log)
+			} else {
+				require.True(t, s.log.Has("error", "redeliveries are skipped", fixture.ID(1)), "%s", s.log)
+			}
+		})
+	}
+}
+
+// A16: one that commits it by SQL text is not promised to be noticed, but has one effect as well.
+func TestA16_HandlerCommitsTheJoinedTransactionBySQL(t *testing.T) {
+	s := newJoinedSite(t, time.Minute)
+	s.publish(t, 3)
+	s.run(t, router.Config{}, func(r *router.Router, joining message.Subscriber) {
+		r.AddConsumerHandler("joined", "orders", joining, s.handler(func(ctx context.Context, tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, `COMMIT`)
+			return err
+		}))
+	})
+	s.awaitOffset(t, 3)
+	fixture.RequireOnce(t, s.db, "joined", 3)
+	require.EqualValues(t, 1, s.runs.Load())
+}

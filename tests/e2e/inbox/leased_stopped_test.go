@@ -1,0 +1,212 @@
+//go:build unix
+
+package inbox_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A holder's process is this test's binary, run again with these variables set.
+const (
+	holderDSN  = "WATERMILL_INBOX_TEST_HOLDER_DSN"
+	holderName = "WATERMILL_INBOX_TEST_HOLDER_NAME"
+)
+
+// A15: a process that is stopped past its lease loses the message to another one. When it goes on, its
+// completion is refused, its messages are not sent, and its redelivery is skipped.
+func TestA15_StoppedHolderIsRefused(t *testing.T) {
+	t.Parallel()
+	if os.Getenv(holderDSN) != "" {
+		holderProcess(t)
+		return
+	}
+	for name, late := range map[string]bool{"while the other one works": false, "when the other one is done": true} {
+		t.Run(name, func(t *testing.T) {
+			db, dsn := fixture.OpenPostgresDSN(t)
+			first := startHolder(t, "first", dsn)
+			first.await(t, "begun")
+			require.NoError(t, first.cmd.Process.Signal(syscall.SIGSTOP))
+			endLease(t, db)
+
+			second := startHolder(t, "second", dsn)
+			second.await(t, "begun")
+			goOn := func() {
+				if !late {
+					first.say(t, "finish") // its handler then succeeds as soon as the process goes on
+				}
+				require.NoError(t, first.cmd.Process.Signal(syscall.SIGCONT))
+				first.await(t, "result refused")
+			}
+			if !late {
+				goOn()
+			}
+			second.say(t, "finish")
+			second.await(t, "result <nil>")
+			if late {
+				goOn()
+			}
+			first.say(t, "nack")
+			first.await(t, "result <nil>") // the redelivery, without the handler
+			first.stop(t)
+			second.stop(t)
+
+			var sent []string
+			require.NoError(t, db.Select(&sent, `SELECT message_id FROM outbox_messages ORDER BY seq`))
+			require.Equal(t, []string{"second published", "second returned"}, sent)
+			var states []string
+			require.NoError(t, db.Select(&states, `SELECT message_id || ' ' || state::text FROM inbox_messages`))
+			require.Equal(t, []string{fixture.ID(0) + " p"}, states)
+			require.Equal(t, 1, strings.Count(first.out.String(), "begun"))
+		})
+	}
+}
+
+// endLease makes the lease of a process that is stopped run out now. Where it was stopped within a renewal, that
+// transaction would lock the row for as long, so it is ended too.
+func endLease(t *testing.T, db *sqlx.DB) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		// Ended is only what the inner query has found: in one WHERE, other tests' transactions may be ended before
+		// anybody asks for their database.
+		var open int
+		err := db.Get(&open, `WITH transactions AS MATERIALIZED (
+				SELECT pid, state FROM pg_stat_activity
+				WHERE datname = current_database() AND pid <> pg_backend_pid() AND xact_start IS NOT NULL AND backend_type = 'client backend')
+			SELECT count(*) FROM transactions WHERE CASE state WHEN 'idle in transaction' THEN pg_terminate_backend(pid) ELSE true END`)
+		return err == nil && open == 0
+	}, fixture.Timeout, 10*time.Millisecond)
+	result, err := db.Exec(`UPDATE inbox_messages SET lease_until = clock_timestamp() - interval '1 second' WHERE state = 'l'`)
+	require.NoError(t, err)
+	n, err := result.RowsAffected()
+	require.NoError(t, err)
+	require.EqualValues(t, 1, n)
+}
+
+// holder is a consumer in a process of its own. It ends when its standard input does.
+type holder struct {
+	cmd   *exec.Cmd
+	stdin io.WriteCloser
+	lines *bufio.Scanner
+	out   strings.Builder
+}
+
+func startHolder(t *testing.T, name, dsn string) *holder {
+	t.Helper()
+	h := &holder{cmd: exec.Command(os.Args[0], "-test.run=^TestA15_StoppedHolderIsRefused$", "-test.v")}
+	h.cmd.Env = append(os.Environ(), holderDSN+"="+dsn, holderName+"="+name)
+	var err error
+	h.stdin, err = h.cmd.StdinPipe()
+	require.NoError(t, err)
+	stdout, err := h.cmd.StdoutPipe()
+	require.NoError(t, err)
+	h.lines = bufio.NewScanner(stdout)
+	require.NoError(t, h.cmd.Start())
+	t.Cleanup(func() { _ = h.cmd.Process.Kill() })
+	return h
+}
+
+// await reads until a line says what is awaited. A process that hangs is ended by the test's own time-out.
+func (h *holder) await(t *testing.T, text string) {
+	t.Helper()
+	for h.lines.Scan() {
+		h.out.WriteString(h.lines.Text() + "\n")
+		if h.lines.Text() == text {
+			return
+		}
+	}
+	require.Fail(t, "the process ended", "awaiting %q, it said:\n%s", text, h.out.String())
+}
+
+func (h *holder) say(t *testing.T, text string) {
+	t.Helper()
+	_, err := fmt.Fprintln(h.stdin, text)
+	require.NoError(t, err)
+}
+
+func (h *holder) stop(t *testing.T) {
+	t.Helper()
+	require.NoError(t, h.stdin.Close())
+	for h.lines.Scan() {
+		h.out.WriteString(h.lines.Text() + "\n")
+	}
+	require.NoError(t, h.cmd.Wait(), "%s", h.out.String())
+}
+
+// holderProcess is the main program of such a process: it is delivered one message, and its handler
+// finishes when it is told to.
+func holderProcess(t *testing.T) {
+	name := os.Getenv(holderName)
+	lease := time.Minute // nothing but the test ends it
+	if name == "first" {
+		lease = 5 * time.Second // it is to notice soon, by its next renewal, that it has lost the message
+	}
+	work := uow.New(uow.SQLX(fixture.OpenPlain(t, os.Getenv(holderDSN))), dialect.Postgres)
+	outbox := outboxstore.New(work)
+	log := testlog.New()
+	r, err := router.New(router.Config{
+		UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, EnableInbox: router.On, EnableOutbox: router.On,
+	}, log)
+	require.NoError(t, err)
+
+	finish, nack, over := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	go func() {
+		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+			close(map[string]chan struct{}{"finish": finish, "nack": nack}[lines.Text()])
+		}
+		close(over)
+	}()
+	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			produced, err := next(msg)
+			if err != nil && log.Has("info", "WARNING: lease lost while the handler was running", fixture.ID(0)) {
+				fmt.Println("result refused")
+				select { // the other process is to be done by the redelivery, which would be held
+				case <-nack:
+				case <-over:
+				}
+			} else {
+				fmt.Println("result", err)
+			}
+			return produced, err
+		}
+	})
+	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
+	subscriber := router.Configure(broker, router.SubscriberConfig{Mode: router.Leased, Lease: lease, EnableAccepted: router.Off})
+	r.AddHandler("remote", "orders", subscriber, "done", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
+		if err := outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), name+" published", nil)); err != nil {
+			return nil, err
+		}
+		fmt.Println("begun")
+		select {
+		case <-finish:
+		case <-msg.Context().Done():
+		}
+		return message.Messages{message.NewMessage(name+" returned", nil)}, nil
+	})
+	running(t, r)
+	require.NoError(t, broker.Publish("orders", fixture.Delivery(context.Background(), 0)))
+	<-over
+}

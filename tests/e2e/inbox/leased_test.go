@@ -1,0 +1,86 @@
+package inbox_test
+
+import (
+	"context"
+	"database/sql"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A15: a handler that takes longer than its lease runs once, although another process is offered the
+// message all the time; what it publishes and returns is sent once it has succeeded.
+func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
+	t.Parallel() // it takes its time, beside others that do
+	for _, database := range fixture.Databases {
+		t.Run(database.Name, func(t *testing.T) {
+			t.Parallel()
+			db := database.Open(t)
+			const lease = 12 * time.Second // a busy machine may stand still for a part of it
+			takes := time.Duration(fixture.Size(14, 40)) * time.Second
+			var runs, inFlight atomic.Int32
+			sent := &fake.Publisher{}
+			begun := make(chan struct{})
+			deliveries := [2]*gochannel.GoChannel{}
+			for i := range deliveries { // two processes, each with a router and a copy of the delivery
+				deliveries[i] = gochannel.NewGoChannel(gochannel.Config{}, nil)
+				work := uow.New(uow.SQLX(db), database.Dialect)
+				outbox := outboxstore.New(work)
+				cfg := router.Config{UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, Publisher: sent, EnableInbox: router.On, EnableOutbox: router.On}
+				cfg.Forwarder.Poll = 20 * time.Millisecond
+				log := testlog.New()
+				r, err := router.New(cfg, log)
+				require.NoError(t, err)
+				subscriber := router.Configure(deliveries[i], router.SubscriberConfig{Mode: router.Leased, Lease: lease, EnableAccepted: router.Off})
+				r.AddHandler("remote", "orders", subscriber, "done", sent, func(msg *message.Message) ([]*message.Message, error) {
+					runs.Add(1)
+					close(begun) // a second run panics, and shows in runs
+					_, err := uow.Tx[*sql.Tx](msg.Context())
+					require.ErrorIs(t, err, uow.ErrNoTransaction)
+					if err := outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "published", nil)); err != nil {
+						return nil, err
+					}
+					select {
+					case <-time.After(takes): // the remote service takes its time
+					case <-msg.Context().Done():
+						return nil, msg.Context().Err()
+					}
+					require.Zero(t, sent.Count(), "nothing is sent before the success")
+					return message.Messages{message.NewMessage("returned", nil)}, nil
+				})
+				r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) {
+						produced, err := next(msg)
+						if err != nil {
+							inFlight.Add(1)
+						}
+						return produced, err
+					}
+				})
+				running(t, r)
+			}
+			require.NoError(t, deliveries[0].Publish("orders", fixture.Delivery(context.Background(), 0)))
+			<-begun
+			require.NoError(t, deliveries[1].Publish("orders", fixture.Delivery(context.Background(), 0)))
+			require.Eventually(t, func() bool { return sent.Count() == 2 }, 4*fixture.Timeout, 10*time.Millisecond)
+			require.ElementsMatch(t, []string{"published", "returned"}, sent.IDs())
+			require.EqualValues(t, 1, runs.Load())
+			require.Positive(t, inFlight.Load(), "the other process was put off")
+			var state string
+			require.NoError(t, db.Get(&state, `SELECT state FROM inbox_messages`))
+			require.Equal(t, "p", state)
+		})
+	}
+}

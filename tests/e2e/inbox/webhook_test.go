@@ -1,0 +1,128 @@
+package inbox_test
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// The process that accepts is this test's binary, run again with this variable set.
+const processWebhook = "WATERMILL_INBOX_TEST_WEBHOOK_DSN"
+
+// B1, B2, B4: one event is posted five times, three of them at once, to a process that is killed by
+// SIGKILL between accepting and handling. It is accepted once, answered 200 five times, and handled
+// once by the next process.
+func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
+	if dsn := os.Getenv(processWebhook); dsn != "" {
+		webhookProcess(t, dsn)
+		return
+	}
+	path := t.TempDir() + "/test.db"
+	dsn := "file:" + path + "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)"
+	db, err := sqlx.Open("sqlite", dsn)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	fixture.Prepare(t, db, dialect.SQLite)
+
+	cmd := exec.Command(os.Args[0], "-test.run=^TestB1_B4_WebhookAcceptedByAProcessThatIsKilled$")
+	cmd.Env = append(os.Environ(), processWebhook+"="+dsn)
+	stdin, err := cmd.StdinPipe() // it ends when its input does, so that none outlives the test
+	require.NoError(t, err)
+	defer func() { _ = stdin.Close() }()
+	stdout, err := cmd.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	address := make([]byte, 256)
+	n, err := stdout.Read(address)
+	require.NoError(t, err)
+	url := strings.TrimSpace(string(address[:n]))
+
+	var answers sync.Map
+	post := func(i int) {
+		status, body := fixture.PostEvent(t, http.DefaultClient, url, "event-1", `{"paid":true}`)
+		assert.Equal(t, http.StatusOK, status, body)
+		answers.Store(i, body)
+	}
+	var together sync.WaitGroup
+	for i := range 3 {
+		together.Go(func() { post(i) })
+	}
+	together.Wait()
+	post(3)
+	post(4)
+	require.NoError(t, cmd.Process.Kill())
+	require.Error(t, cmd.Wait())
+	http.DefaultClient.CloseIdleConnections()
+	accepted := 0
+	answers.Range(func(_, body any) bool {
+		if body == "accepted" {
+			accepted++
+		}
+		return true
+	})
+	require.Equal(t, 1, accepted, "of five answers")
+	require.Zero(t, fixture.Effects(t, db, "payments"), "it was killed before anything was handled")
+
+	stop := handleAccepted(t, db, dialect.SQLite, "payments", nil)
+	require.Eventually(t, func() bool { return fixture.Effects(t, db, "payments") > 0 }, fixture.Timeout, time.Millisecond)
+	stop()
+	require.Equal(t, 1, fixture.Effects(t, db, "payments"))
+	var states []string
+	require.NoError(t, db.Select(&states, `SELECT state FROM inbox_stored`))
+	require.Equal(t, []string{"processed"}, states)
+}
+
+// webhookProcess accepts until its standard input ends, and handles nothing.
+func webhookProcess(t *testing.T, dsn string) {
+	db, err := sqlx.Open("sqlite", dsn)
+	require.NoError(t, err)
+	server := httptest.NewServer(fixture.NewWebhook(t, inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))))
+	_, _ = os.Stdout.WriteString(server.URL + "\n")
+	_, _ = io.Copy(io.Discard, os.Stdin)
+	server.Close()
+	require.NoError(t, db.Close())
+}
+
+// handleAccepted runs a router whose handler is the consumer, over the subscriber, or over the inbox
+// alone where it is nil.
+func handleAccepted(t *testing.T, db *sqlx.DB, d dialect.Dialect, consumer string, subscriber message.Subscriber) (stop func()) {
+	t.Helper()
+	work := uow.New(uow.SQLX(db), d)
+	store := inboxstore.New(work)
+	if subscriber == nil {
+		own, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Consumer: consumer, Workers: 2})
+		require.NoError(t, err)
+		subscriber = own
+	}
+	r, err := router.New(router.Config{
+		UnitOfWork: work, Inbox: store, Accepted: inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond},
+	}, nil)
+	require.NoError(t, err)
+	r.AddConsumerHandler(consumer, "events", subscriber, func(msg *message.Message) error { return fixture.Effect(msg, consumer) })
+	ended := make(chan error, 1)
+	go func() { ended <- r.Run(context.Background()) }()
+	testutil.AwaitRunning(t, r, ended)
+	return sync.OnceFunc(func() {
+		require.NoError(t, r.Close())
+		require.NoError(t, <-ended)
+	})
+}

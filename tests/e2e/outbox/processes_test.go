@@ -1,0 +1,293 @@
+package outbox_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+)
+
+// A forwarder's process is this test's binary, run again with these variables set.
+const (
+	processDSN    = "WATERMILL_INBOX_TEST_FORWARDER_DSN"
+	processOwner  = "WATERMILL_INBOX_TEST_FORWARDER_OWNER"
+	processBroker = "WATERMILL_INBOX_TEST_FORWARDER_BROKER"
+)
+
+// C7, C5, C4: two processes forward rows of many ordering keys while one of them is killed again and
+// again. Per key the first sight of each message is in the order of appending, nothing is lost,
+// and what is seen twice was in flight in a process that was killed.
+func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
+	t.Parallel()
+	if os.Getenv(processDSN) != "" {
+		forwarderProcess(t)
+		return
+	}
+	keys, perKey := orderingKeys(fixture.Size(100, 500)), fixture.Size(50, 100)
+	db, dsn := fixture.OpenPostgresDSN(t)
+	store := fixture.NewOutbox(db)
+	appendEntries(t, store, keys, perKey)
+	broker := newTCPBroker(t)
+
+	processes := make([]*process, 2)
+	started := 0
+	launch := func(i int) {
+		started++
+		processes[i] = startProcess(t, fmt.Sprint("process-", started), dsn, broker.address())
+	}
+	launch(0)
+	launch(1)
+	inFlight := map[string]map[string]bool{} // of a process that was killed
+	all := len(keys) * perKey
+	for n := 0; broker.distinct() < all; n++ {
+		// A second later, or a fifth of the messages where that comes first, as soon as the process has begun.
+		second, fifth := time.Now().Add(time.Second), broker.distinct()+all/5
+		victim := processes[n%2]
+		require.Eventually(t, func() bool {
+			seen := broker.distinct()
+			return seen == all || broker.links(victim.owner) > 0 && (seen >= fifth || time.Now().After(second))
+		}, 4*fixture.Timeout, time.Millisecond)
+		victim.kill(t)
+		inFlight[victim.owner] = takeRowsOf(t, db, broker, victim.owner)
+		launch(n % 2)
+	}
+	for _, p := range processes {
+		p.stop(t)
+	}
+	// What the last ones that were killed had is taken over by one more.
+	launch(0)
+	fixture.RequireForwarded(t, store)
+	processes[0].stop(t)
+
+	sights := broker.all()
+	var ids []string
+	last := map[string]string{} // message → the process that sent it last
+	for _, s := range sights {
+		ids = append(ids, s.id)
+		if before, again := last[s.id]; again {
+			require.True(t, inFlight[before][s.id], "%s was sent by %s and again by %s, but was in flight at no kill", s.id, before, s.owner)
+		}
+		last[s.id] = s.owner
+	}
+	repeated := requireOrder(t, ids, keys, perKey)
+	t.Logf("%d messages of %d keys, %d kills, %d messages seen again", len(last), len(keys), len(inFlight), len(repeated))
+	maps.DeleteFunc(inFlight, func(_ string, rows map[string]bool) bool { return len(rows) == 0 })
+	require.NotEmpty(t, inFlight, "no process was killed with messages in flight")
+}
+
+// takeRowsOf ends the leases of a process that is gone, and gives the rows. Its connections may have outlived it
+// for a moment, and with them a statement or a message that it had sent: those end first.
+func takeRowsOf(t *testing.T, db *sqlx.DB, broker *tcpBroker, owner string) map[string]bool {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		var n int
+		err := db.Get(&n, `SELECT count(*) FROM pg_stat_activity WHERE application_name = $1`, owner)
+		return err == nil && n == 0 && broker.links(owner) == 0
+	}, fixture.Timeout, time.Millisecond)
+	var ids []string
+	require.NoError(t, db.Select(&ids, `UPDATE outbox_messages SET lease_until = now() WHERE lease_owner = $1 RETURNING message_id`, owner))
+	rows := map[string]bool{}
+	for _, id := range ids {
+		rows[id] = true
+	}
+	return rows
+}
+
+// process is a forwarder in a process of its own. It ends when its standard input does, so that
+// none outlives the test.
+type process struct {
+	owner string
+	cmd   *exec.Cmd
+	stdin io.Closer
+	out   *strings.Builder
+}
+
+func startProcess(t *testing.T, owner, dsn, broker string) *process {
+	t.Helper()
+	p := &process{owner: owner, cmd: exec.Command(os.Args[0], "-test.run=^TestC7_C5_ForwarderProcessesKilledEverySecond$", "-test.v"), out: &strings.Builder{}}
+	p.cmd.Env = append(os.Environ(), processDSN+"="+dsn, processOwner+"="+owner, processBroker+"="+broker)
+	p.cmd.Stdout, p.cmd.Stderr = p.out, p.out
+	stdin, err := p.cmd.StdinPipe()
+	require.NoError(t, err)
+	p.stdin = stdin
+	require.NoError(t, p.cmd.Start())
+	t.Cleanup(func() { _ = p.cmd.Process.Kill() })
+	return p
+}
+
+func (p *process) kill(t *testing.T) {
+	t.Helper()
+	require.NoError(t, p.cmd.Process.Kill(), "it ended by itself: %s", p.out)
+	require.Error(t, p.cmd.Wait(), "it ended by itself: %s", p.out)
+}
+
+func (p *process) stop(t *testing.T) {
+	t.Helper()
+	require.NoError(t, p.stdin.Close())
+	require.NoError(t, p.cmd.Wait(), "%s", p.out)
+}
+
+// forwarderProcess is the main program of such a process.
+func forwarderProcess(t *testing.T) {
+	owner := os.Getenv(processOwner)
+	db := fixture.OpenPlain(t, fixture.WithParameter(t, os.Getenv(processDSN), "application_name", owner))
+	publisher := &tcpPublisher{owner: owner, address: os.Getenv(processBroker), idle: make(chan *tcpConn, 100)} // above the worker limit
+	f, err := outboxstore.NewForwarder(fixture.NewOutbox(db), publisher, outboxstore.ForwarderConfig{
+		Owner: owner, Batch: 100, PerKey: 10, Poll: 50 * time.Millisecond, DrainTimeout: time.Minute,
+	})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		cancel()
+	}()
+	require.NoError(t, f.Run(ctx))
+	require.NoError(t, publisher.Close())
+}
+
+// tcpBroker is the receiver of both processes: a line in, a line out. The first one names the process.
+type tcpBroker struct {
+	listener net.Listener
+	wait     sync.WaitGroup
+
+	mu   sync.Mutex
+	seen []sight
+	ids  map[string]bool
+	open map[string]int // connections of each process
+}
+
+type sight struct{ owner, id string }
+
+func newTCPBroker(t *testing.T) *tcpBroker {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	b := &tcpBroker{listener: l, ids: map[string]bool{}, open: map[string]int{}}
+	b.wait.Go(func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			b.wait.Go(func() { b.serve(conn) })
+		}
+	})
+	t.Cleanup(func() {
+		_ = l.Close()
+		b.wait.Wait()
+	})
+	return b
+}
+
+func (b *tcpBroker) serve(conn net.Conn) {
+	defer func() { _ = conn.Close() }()
+	lines := bufio.NewScanner(conn)
+	lines.Scan()
+	owner := lines.Text()
+	b.link(owner, 1)
+	defer b.link(owner, -1)
+	for {
+		if _, err := conn.Write([]byte("\n")); err != nil || !lines.Scan() {
+			return
+		}
+		b.mu.Lock()
+		b.seen = append(b.seen, sight{owner, lines.Text()})
+		b.ids[lines.Text()] = true
+		b.mu.Unlock()
+	}
+}
+
+func (b *tcpBroker) link(owner string, n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.open[owner] += n
+}
+
+// links is how many connections a process has. What it has sent on others is seen.
+func (b *tcpBroker) links(owner string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.open[owner]
+}
+
+func (b *tcpBroker) address() string { return b.listener.Addr().String() }
+
+func (b *tcpBroker) distinct() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.ids)
+}
+
+func (b *tcpBroker) all() []sight {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return append([]sight(nil), b.seen...)
+}
+
+type tcpPublisher struct {
+	owner, address string
+	idle           chan *tcpConn
+}
+
+type tcpConn struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+// say sends a line and waits for the answer.
+func (c *tcpConn) say(line string) error {
+	_, err := fmt.Fprintln(c, line)
+	if err == nil {
+		_, err = c.in.ReadByte()
+	}
+	if err != nil {
+		_ = c.Close()
+		return outboxstore.Unavailable(err)
+	}
+	return nil
+}
+
+func (p *tcpPublisher) Publish(_ string, messages ...*message.Message) (err error) {
+	var conn *tcpConn
+	select {
+	case conn = <-p.idle:
+	default:
+		plain, err := net.Dial("tcp", p.address)
+		if err != nil {
+			return outboxstore.Unavailable(err)
+		}
+		conn = &tcpConn{plain, bufio.NewReader(plain)}
+		if err := conn.say(p.owner); err != nil {
+			return err
+		}
+	}
+	for _, msg := range messages {
+		if err := conn.say(msg.UUID); err != nil {
+			return err
+		}
+	}
+	p.idle <- conn
+	return nil
+}
+
+func (p *tcpPublisher) Close() error {
+	close(p.idle)
+	for conn := range p.idle {
+		_ = conn.Close()
+	}
+	return nil
+}

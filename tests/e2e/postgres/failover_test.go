@@ -1,0 +1,259 @@
+package postgres_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// name is what a service knows of its database: an address that leads to one server now and to another one later.
+// Connections stay with the server that they were made to.
+type name struct {
+	listener net.Listener
+	target   atomic.Value
+	reached  atomic.Int64 // connections that were made
+	wait     sync.WaitGroup
+	watch    io.Writer // is given what clients send before the server is
+	mu       sync.Mutex
+	open     []net.Conn
+}
+
+// newName returns the DSN that leads to target by the name.
+func newName(t *testing.T, dsn string, watch ...io.Writer) (*name, string) {
+	u, err := url.Parse(dsn)
+	require.NoError(t, err)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	n := &name{listener: l, watch: io.MultiWriter(watch...)}
+	n.lead(t, dsn)
+	n.wait.Go(n.accept)
+	t.Cleanup(func() {
+		l.Close()
+		n.mu.Lock()
+		for _, c := range n.open {
+			c.Close()
+		}
+		n.mu.Unlock()
+		n.wait.Wait()
+	})
+	u.Host = l.Addr().String()
+	return n, u.String()
+}
+
+// lead makes new connections go to the server of dsn.
+func (n *name) lead(t *testing.T, dsn string) {
+	u, err := url.Parse(dsn)
+	require.NoError(t, err)
+	n.target.Store(u.Host)
+}
+
+func (n *name) accept() {
+	for {
+		client, err := n.listener.Accept()
+		if err != nil {
+			return
+		}
+		server, err := net.Dial("tcp", n.target.Load().(string))
+		if err != nil {
+			client.Close()
+			continue
+		}
+		n.reached.Add(1)
+		n.mu.Lock()
+		n.open = append(n.open, client, server)
+		n.mu.Unlock()
+		n.wait.Go(func() {
+			_, _ = io.Copy(client, server)
+			client.Close()
+		})
+		n.wait.Go(func() {
+			_, _ = io.Copy(server, io.TeeReader(client, n.watch))
+			server.Close()
+		})
+	}
+}
+
+// openMortal is openPlain for a server that is killed: closing connections to it may fail.
+func openMortal(t *testing.T, dsn string) *sqlx.DB {
+	db, err := sqlx.Open("postgres", dsn)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+// pair are two servers, one of which follows the other.
+type pair struct {
+	t                *testing.T
+	primary, standby *services.Server
+	data             map[*services.Server]string // its directory
+}
+
+func newPair(t *testing.T) *pair {
+	p := &pair{t, servicetest.PrivatePostgres(t), servicetest.PrivatePostgres(t), map[*services.Server]string{}}
+	for _, s := range []*services.Server{p.primary, p.standby} {
+		var directory string
+		require.NoError(t, openMortal(t, s.URL).Get(&directory, `SHOW data_directory`))
+		p.data[s] = directory
+	}
+	p.follow()
+	return p
+}
+
+// follow makes the standby anew from the primary, which answers no commit from then on that the standby has not got.
+func (p *pair) follow() {
+	p.t.Helper()
+	require.NoError(p.t, p.standby.Kill())
+	admin := openMortal(p.t, p.primary.URL)
+	var programs string
+	require.NoError(p.t, admin.Get(&programs, `SELECT setting FROM pg_config WHERE name = 'BINDIR'`))
+	_, err := admin.Exec(fmt.Sprintf(`COPY (SELECT 1) TO PROGRAM 'rm -rf %[1]s && %[2]s/pg_basebackup -D %[1]s -R -c fast -d "%[3]s" 2>&1'`,
+		p.data[p.standby], programs, p.primary.URL))
+	require.NoError(p.t, err)
+	require.NoError(p.t, p.standby.Start(p.t.Context()))
+	p.set(p.primary, `ALTER SYSTEM SET synchronous_standby_names = '*'`)
+}
+
+// fail ends the primary as a crash does. The other one takes over.
+func (p *pair) fail() {
+	p.t.Helper()
+	require.NoError(p.t, p.primary.Kill())
+	_, err := p.standby.Ctl(p.t.Context(), "promote")
+	require.NoError(p.t, err)
+	p.primary, p.standby = p.standby, p.primary
+	p.set(p.primary, `ALTER SYSTEM RESET synchronous_standby_names`) // which came with the copy
+}
+
+func (p *pair) set(s *services.Server, statement string) {
+	p.t.Helper()
+	db := openMortal(p.t, s.URL)
+	_, err := db.Exec(statement)
+	require.NoError(p.t, err)
+	_, err = db.Exec(`SELECT pg_reload_conf()`)
+	require.NoError(p.t, err)
+}
+
+// A19, C6: the primary crashes, its standby takes over, and for a while the name still leads to the old primary, which
+// is a standby now. Connections to that one stay healthy, and cannot write. Every service goes on by itself once the name
+// leads to the new primary.
+func TestA19_C6_FailoverToAStandby(t *testing.T) {
+	t.Parallel()
+	servers := newPair(t)
+	fixture.Prepare(t, openMortal(t, servers.primary.URL), dialect.Postgres)
+	ways := []fixture.Driver{fixture.PQPrepared, fixture.PgxStdlib, fixture.PgxNative}
+	failovers := fixture.Size(1, 2) // the second leads back
+	messages := 300 * (failovers + 1)
+	var released atomic.Int64 // messages that may be handled
+	released.Store(300)
+	var names []*name
+	broker := &fake.Publisher{} // of all three, who share the outbox
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer cancel()
+	for _, way := range ways {
+		service, dsn := newName(t, servers.primary.URL)
+		names = append(names, service)
+		db := way.Open(t, dsn, 4)
+		outbox := outboxstore.New(db.Work)
+		handle := middleware.UnitOfWork(db.Work, middleware.UnitOfWorkConfig{})(middleware.Inbox(inboxstore.New(db.Work), middleware.InboxConfig{
+			Consumer: func(*message.Message) string { return way.Name },
+		})(func(msg *message.Message) ([]*message.Message, error) {
+			if err := db.Effect(msg.Context(), way.Name, msg.UUID); err != nil {
+				return nil, err
+			}
+			return nil, outbox.Stage(msg.Context(), way.Name, message.NewMessage(way.Name+" "+msg.UUID, nil))
+		}))
+		stop := fixture.StartForwarder(t, outbox, broker, outboxstore.ForwarderConfig{})
+		defer stop()
+		for first := range 4 {
+			all.Go(func() {
+				for i := first; i < messages && ctx.Err() == nil; {
+					if int64(i) >= released.Load() {
+						time.Sleep(time.Millisecond)
+						continue
+					}
+					if _, err := handle(fixture.Delivery(ctx, i)); err == nil {
+						i += 4
+					}
+				}
+			})
+		}
+	}
+
+	for n := 1; n <= failovers; n++ {
+		db := openMortal(t, servers.primary.URL)
+		for _, way := range ways {
+			fixture.AwaitEffects(t, db, way.Name, 300*n-100) // the rest is under way
+		}
+		released.Add(300)
+		servers.fail()
+		servers.follow()
+		for _, service := range names { // which still lead to the old primary
+			before := service.reached.Load()
+			require.Eventually(t, func() bool { return service.reached.Load() > before }, fixture.Timeout, time.Millisecond)
+		}
+		for _, service := range names {
+			service.lead(t, servers.primary.URL)
+		}
+		began, db := time.Now(), openMortal(t, servers.primary.URL)
+		for _, way := range ways {
+			fixture.AwaitEffects(t, db, way.Name, 300*(n+1)-100)
+			t.Logf("%s: goes on after %s at most", way.Name, time.Since(began).Round(100*time.Millisecond))
+		}
+	}
+	db := openMortal(t, servers.primary.URL)
+	for _, way := range ways {
+		fixture.AwaitEffects(t, db, way.Name, messages)
+		fixture.RequireOnce(t, db, way.Name, messages)
+	}
+	require.Eventually(t, func() bool { return distinct(broker.IDs()) == len(ways)*messages }, fixture.Timeout, 10*time.Millisecond, "lost=1: outbox rows are not published")
+}
+
+func distinct(ids []string) int {
+	seen := map[string]bool{}
+	for _, id := range ids {
+		seen[id] = true
+	}
+	return len(seen)
+}
+
+// A19: a write in a transaction that was asked for as one that only reads is its caller's mistake: the others keep their
+// connections.
+func TestA19_WriteInAReadOnlyTransaction(t *testing.T) {
+	_, dsn := fixture.OpenPostgresDSN(t)
+	for _, a := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative} {
+		t.Run(a.Name, func(t *testing.T) {
+			server, through := newName(t, dsn)
+			work := a.Open(t, through, 2).Work
+			for range 10 {
+				require.Error(t, work.Do(t.Context(), func(ctx context.Context) error {
+					conn, err := work.Conn(ctx)
+					require.NoError(t, err)
+					_, err = conn.Exec(ctx, `DELETE FROM effects`)
+					return err
+				}, uow.ReadOnly()))
+			}
+			require.LessOrEqual(t, server.reached.Load(), int64(3))
+		})
+	}
+}

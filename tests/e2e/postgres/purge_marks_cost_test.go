@@ -1,0 +1,57 @@
+package postgres_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+)
+
+// F3: the statements read neither the rows that remain for their marks, nor other messages.
+func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
+	t.Parallel()
+	db, _ := fixture.OpenPostgresDSN(t)
+	const rows, chunk = 20_000, 20
+	_, err := db.Exec(`
+		ALTER TABLE inbox_stored SET (autovacuum_enabled = false);
+		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, finished_at)
+		SELECT 'billing', '', i, '', '{}', 'processed', CASE WHEN i % 2 = 0 THEN 'epoch' ELSE now() - interval '2 days' END FROM generate_series(1, 20000) AS i;
+		INSERT INTO inbox_stored_marks (seq, canceled_at) SELECT seq, now() FROM inbox_stored;
+		INSERT INTO inbox_messages (consumer, message_id) SELECT consumer, message_id FROM inbox_stored;
+		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, receipt, lease_until)
+		SELECT 'billing', '', 'claimed ' || i, '', '{}', 'leased', 'host (claimed)', 'r', now() FROM generate_series(1, 2000) AS i`)
+	require.NoError(t, err)
+	for _, statistics := range []string{"SELECT 1", "ANALYZE inbox_stored, inbox_stored_marks, inbox_messages"} {
+		_, err = db.Exec(statistics)
+		require.NoError(t, err)
+		for _, c := range []struct {
+			file, name string
+			args       []any
+		}{
+			{"fence.sql", "start", []any{rows + 1, "r", " (claimed)"}},
+			{"inbox_cancel.sql", "unclaim", []any{rows + 1, " (claimed)"}},
+			{"purge.sql", "lock_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0}},
+			{"inbox_cancel.sql", "strip", []any{"[1, 3]"}},
+			{"inbox_cancel.sql", "delete_expired", []any{"[1, 3]"}},
+			{"inbox_cancel.sql", "sweep", []any{0, chunk}},
+			{"inbox_cancel.sql", "purge_stripped", []any{"[2, 4]"}},
+			{"purge.sql", "delete_related", []any{`[{"consumer": "billing", "id": "2"}]`}},
+			{"outbox_erase.sql", "lock", []any{"5000ms", "[1, 3]"}},
+		} {
+			queries, err := dialect.Postgres.Queries(c.file)
+			require.NoError(t, err)
+			before := "SELECT 1"
+			if c.file == "purge.sql" {
+				before = useIndexes(t)
+			}
+			p := fixture.ExplainAfter(t, db, before, queries[c.name], c.args...)
+			require.LessOrEqual(t, p.Rows, 4.*chunk, "%s after %s: %v", c.name, statistics, p.By)
+			for _, table := range []string{"inbox_stored", "inbox_stored_marks", "inbox_messages"} {
+				require.NotContains(t, p.Sequential, table, "%s after %s", c.name, statistics)
+			}
+		}
+	}
+}

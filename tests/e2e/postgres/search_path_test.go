@@ -1,0 +1,297 @@
+package postgres_test
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
+)
+
+// openTenants opens a database with the library's tables and with the schemas of two tenants: "Acme" has the tables as
+// well, as one set of migrations makes them, and bolt has none.
+func openTenants(t *testing.T) (db *sqlx.DB, dsn string) {
+	db, dsn = fixture.OpenPostgresDSN(t)
+	_, err := db.Exec(`CREATE SCHEMA bolt; CREATE SCHEMA acme`)
+	require.NoError(t, err)
+	require.NoError(t, migrate.Up(t.Context(), db.DB, dialect.Postgres.WithNames(dialect.Names{Schema: "acme"})))
+	_, err = db.Exec(`ALTER SCHEMA acme RENAME TO "Acme"`)
+	require.NoError(t, err)
+	return db, dsn
+}
+
+func choose(ctx context.Context, work *uow.UnitOfWork, schema string) error {
+	conn, err := work.Conn(ctx)
+	if err == nil {
+		_, err = conn.Exec(ctx, `SET LOCAL search_path TO `+schema)
+	}
+	return err
+}
+
+// A10, C1: a handler that chooses its tenant's schema in the transaction chooses no other inbox and outbox: what it returns
+// and publishes is forwarded, and its message is known when it comes again.
+func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	for _, way := range fixture.Drivers {
+		for _, tenant := range []string{`"Acme"`, `bolt`} {
+			t.Run(way.Name+" "+tenant, func(t *testing.T) {
+				_, dsn := openTenants(t)
+				work := way.Open(t, dsn, 8).Work
+				in, out, broker := inboxstore.New(work), outboxstore.New(work), &fake.Publisher{}
+				cfg := router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: broker}
+				if tenant != "bolt" { // a wrapper around the outbox must not change the result
+					cfg.Outbox = struct{ router.Outbox }{out}
+				}
+				r, err := router.New(cfg, nil)
+				require.NoError(t, err)
+				source := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
+				defer source.Close()
+				handle := func(ctx context.Context, consumer string, messages ...*message.Message) ([]*message.Message, error) {
+					if err := choose(ctx, work, tenant); err != nil {
+						return nil, err
+					}
+					var sent []*message.Message
+					for _, msg := range messages {
+						if err := out.Publisher().Publish("published", message.NewMessageWithContext(ctx, consumer+" published "+msg.UUID, nil)); err != nil {
+							return nil, err
+						}
+						sent = append(sent, message.NewMessage(consumer+" returned "+msg.UUID, nil))
+					}
+					return sent, nil
+				}
+				single := func(consumer string) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) { return handle(msg.Context(), consumer, msg) }
+				}
+				redelivering := struct{ message.Subscriber }{source}
+				r.AddHandler("plain", "in", redelivering, "returned", nil, single("plain"))
+				r.AddHandler("accepted", "accepted", redelivering, "returned", nil, single("accepted"))
+				r.AddBatchHandler("batch", "in", redelivering, router.BatchConfig{PublishTopic: "returned"}, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+					return handle(ctx, "batch", messages...)
+				})
+				for n := range 4 { // until every statement is prepared
+					require.NoError(t, source.Publish("in", fixture.Delivery(t.Context(), n), fixture.Delivery(t.Context(), n)))
+					_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "accepted", Envelope: outboxstore.Envelope{Topic: "accepted", Message: fixture.Delivery(t.Context(), n)}})
+					require.NoError(t, err)
+				}
+				stopped := make(chan error, 1)
+				go func() { stopped <- r.Run(t.Context()) }()
+				testutil.AwaitRunning(t, r, stopped)
+				require.Eventually(t, func() bool { return distinct(broker.IDs()) == 4*2*3 }, fixture.Timeout, time.Millisecond, "lost=1: staged where no forwarder looks")
+				require.NoError(t, r.Close())
+				require.NoError(t, <-stopped)
+				for _, consumer := range []string{"plain", "batch", "accepted"} {
+					seen, err := in.Seen(t.Context(), inbox.Key{Consumer: consumer, MessageID: fixture.ID(0)})
+					require.NoError(t, err)
+					require.Equal(t, way.Name != fixture.PQBinary.Name && way.Name != fixture.PQUnprepared.Name, seen, consumer)
+				}
+			})
+		}
+	}
+}
+
+// A16: a pool may give each tenant's work a connection with a path of its own. That one decides.
+func TestA16_SearchPathOfAConnection(t *testing.T) {
+	admin, dsn := openTenants(t)
+	type tenantKey struct{}
+	config, err := pgxpool.ParseConfig(dsn)
+	require.NoError(t, err)
+	config.PrepareConn = func(ctx context.Context, conn *pgx.Conn) (bool, error) {
+		_, err := conn.Exec(ctx, `SELECT set_config('search_path', $1, false)`, ctx.Value(tenantKey{}))
+		return err == nil, err
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
+	require.NoError(t, err)
+	defer pool.Close()
+	work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
+	in, out := inboxstore.New(work), outboxstore.New(work)
+	for range 2 {
+		for _, tenant := range []string{"public", `"Acme"`} {
+			require.NoError(t, work.Do(context.WithValue(t.Context(), tenantKey{}, tenant), func(ctx context.Context) error {
+				if _, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: "order"}); err != nil {
+					return err
+				}
+				return out.Stage(ctx, "charged", message.NewMessage("charge", nil))
+			}))
+		}
+	}
+	for _, table := range []string{`public.inbox_messages`, `public.outbox_messages`, `"Acme".inbox_messages`, `"Acme".outbox_messages`} {
+		fixture.RequireRows(t, admin, table, 1)
+	}
+}
+
+// C1: a transaction of one's own keeps to the tables that it has found before the path is set.
+func TestC1_TablesAreKeptInATransactionOfOnesOwn(t *testing.T) {
+	admin, _ := openTenants(t)
+	work := uow.New(uow.SQLX(admin), dialect.Postgres)
+	out := outboxstore.New(work)
+	request := func(ctx context.Context) error {
+		if err := work.KeepTables(ctx, ""); err != nil {
+			return err
+		}
+		if err := choose(ctx, work, `"Acme"`); err != nil {
+			return err
+		}
+		return out.Stage(ctx, "charged", message.NewMessage(rand.Text(), nil))
+	}
+	require.NoError(t, work.Do(t.Context(), request))
+	tx, err := admin.Beginx()
+	require.NoError(t, err)
+	require.NoError(t, work.Join(t.Context(), tx, request))
+	require.NoError(t, tx.Commit())
+	fixture.RequireRows(t, admin, `public.outbox_messages`, 2)
+	require.NoError(t, work.KeepTables(t.Context(), ""), "without a transaction there is nothing to do")
+}
+
+// C1: a handler may send by its tenant's outbox: in a process that forwards another one it has to say so.
+func TestC1_OutboxOfATenant(t *testing.T) {
+	for _, forwards := range []bool{false, true} {
+		t.Run(fmt.Sprint("forwards=", forwards), func(t *testing.T) {
+			admin, _ := openTenants(t)
+			work := uow.New(uow.SQLX(admin), dialect.Postgres)
+			in, out := inboxstore.New(work), outboxstore.New(work)
+			if forwards {
+				_, err := outboxstore.NewForwarder(out, &fake.Publisher{}, outboxstore.ForwarderConfig{})
+				require.NoError(t, err)
+			}
+			for _, tenant := range []string{`"Acme"`, `bolt, public`} {
+				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
+					if _, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: tenant}); err != nil {
+						return err
+					}
+					if err := choose(ctx, work, tenant); err != nil {
+						return err
+					}
+					if forwards {
+						if err := work.KeepTables(ctx, ""); err != nil {
+							return err
+						}
+					}
+					return out.Stage(ctx, "charged", message.NewMessage(tenant, nil))
+				}))
+			}
+			fixture.RequireRows(t, admin, `"Acme".outbox_messages`, 1)
+			fixture.RequireRows(t, admin, `public.outbox_messages`, 1)
+			fixture.RequireRows(t, admin, `public.inbox_messages`, 2)
+		})
+	}
+}
+
+// A10, C1: a transport may deliver several messages in one transaction, in which the path stays as a handler has set it.
+func TestA10_C1_SearchPathInATransportsTransaction(t *testing.T) {
+	for name, open := range map[string]func(t *testing.T, admin *sqlx.DB, dsn string) (work *uow.UnitOfWork, tx any, commit func() error){
+		"database/sql": func(t *testing.T, admin *sqlx.DB, _ string) (*uow.UnitOfWork, any, func() error) {
+			tx, err := admin.Beginx()
+			require.NoError(t, err)
+			return uow.New(uow.SQLX(admin), dialect.Postgres), tx, tx.Commit
+		},
+		"pgx": func(t *testing.T, _ *sqlx.DB, dsn string) (*uow.UnitOfWork, any, func() error) {
+			pool, err := pgxpool.New(t.Context(), dsn)
+			require.NoError(t, err)
+			t.Cleanup(pool.Close)
+			tx, err := pool.Begin(t.Context())
+			require.NoError(t, err)
+			return uow.New(pgxuow.Pool(pool), dialect.Postgres), tx, func() error { return tx.Commit(t.Context()) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			admin, dsn := openTenants(t)
+			work, tx, commit := open(t, admin, dsn)
+			in, out := inboxstore.New(work), outboxstore.New(work)
+			work.Forwards()
+			for n := range 3 {
+				handle := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }})(
+					middleware.Inbox(in, middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }})(func(msg *message.Message) ([]*message.Message, error) {
+						if err := choose(msg.Context(), work, `"Acme"`); err != nil {
+							return nil, err
+						}
+						return nil, out.Stage(msg.Context(), "charged", message.NewMessage(msg.UUID, nil))
+					}))
+				_, err := handle(fixture.Delivery(t.Context(), n))
+				require.NoError(t, err)
+			}
+			require.NoError(t, commit())
+			fixture.RequireRows(t, admin, `public.inbox_messages`, 3)
+			fixture.RequireRows(t, admin, `public.outbox_messages`, 3)
+		})
+	}
+}
+
+// A16: a pool may have any number of paths, and the tables may be moved within them.
+func TestA16_ManySearchPaths(t *testing.T) {
+	admin, _ := openTenants(t)
+	admin.SetMaxOpenConns(1)
+	work := uow.New(uow.SQLX(admin), dialect.Postgres)
+	in, out := inboxstore.New(work), outboxstore.New(work)
+	handle := func(id string) error {
+		return work.Do(t.Context(), func(ctx context.Context) error {
+			if _, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id}); err != nil {
+				return err
+			}
+			return out.Stage(ctx, "charged", message.NewMessage(id, nil))
+		})
+	}
+	const paths = 20
+	for n := range paths {
+		schema := fmt.Sprint("s", n)
+		_, err := admin.Exec(`CREATE SCHEMA ` + schema + `; SET search_path TO ` + schema + `, public`)
+		require.NoError(t, err)
+		require.NoError(t, handle(schema))
+	}
+	fixture.RequireRows(t, admin, `public.outbox_messages`, paths)
+}
+
+// A16: tables that are moved within the path are found after one message at most.
+func TestA16_MovedTables(t *testing.T) {
+	admin, dsn := openTenants(t)
+	work := uow.New(uow.SQLX(fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "search_path", "bolt,public"))), dialect.Postgres)
+	work.Forwards()
+	in, out := inboxstore.New(work), outboxstore.New(work)
+	handle := func(id string) error {
+		return work.Do(t.Context(), func(ctx context.Context) error {
+			if _, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id}); err != nil {
+				return err
+			}
+			return out.Stage(ctx, "charged", message.NewMessage(id, nil))
+		})
+	}
+	require.NoError(t, handle("before"))
+	_, err := admin.Exec(`ALTER TABLE outbox_messages SET SCHEMA bolt`)
+	require.NoError(t, err)
+	if err := handle("after"); err != nil {
+		require.NoError(t, handle("after"))
+	}
+	fixture.RequireRows(t, admin, `bolt.outbox_messages`, 2)
+}
+
+// A14: the start says that there are several outboxes, unless the schema is named.
+func TestA14_SeveralSchemasWithTheTables(t *testing.T) {
+	admin, _ := openTenants(t)
+	warnings, err := uow.New(uow.SQLX(admin), dialect.Postgres).Warnings(t.Context())
+	require.NoError(t, err)
+	require.Len(t, warnings, 1)
+	require.Contains(t, warnings[0].Cause, "2 schemas have a table outbox_messages")
+	warnings, err = uow.New(uow.SQLX(admin), dialect.Postgres.WithNames(dialect.Names{Schema: "public"})).Warnings(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, warnings)
+}

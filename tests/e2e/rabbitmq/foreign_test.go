@@ -1,0 +1,145 @@
+package rabbitmq_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+)
+
+// A1, D6: a message of a foreign producer, with headers of every type and no Watermill header, and one
+// that has been through a dead-letter exchange twice, are each handled once under their own id.
+func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
+	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	waiting := queue + "_waiting"
+	// What is rejected in the queue waits in the other one until it expires, and comes back.
+	deadLetter := func(to string, ttl any) amqp.Table {
+		table := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to}
+		if ttl != nil {
+			table["x-message-ttl"] = ttl
+		}
+		return table
+	}
+	for name, arguments := range map[string]amqp.Table{queue: deadLetter(waiting, nil), waiting: deadLetter(queue, int64(1))} {
+		_, err := channel.QueueDeclare(name, true, false, false, false, arguments)
+		require.NoError(t, err)
+		t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
+	}
+	foreign := amqp.Publishing{
+		MessageId: "foreign", ContentType: "application/json", Type: "order", Timestamp: time.Now(), Body: []byte("{}"),
+		Headers: amqp.Table{
+			"void": nil, "bool": true, "int8": int8(1), "uint8": byte(1), "int16": int16(1), "int32": int32(1), "int64": int64(1),
+			"float32": float32(1.5), "float64": 1.5, "decimal": amqp.Decimal{Scale: 2, Value: 150}, "text": "x", "bytes": []byte{0xff}, "time": time.Now(),
+			"array": []any{int32(1), "x", amqp.Table{"y": nil}}, "table": amqp.Table{"a": amqp.Table{"b": []any{true}}},
+		},
+	}
+	for _, p := range []amqp.Publishing{foreign, {MessageId: "thrice", Body: []byte("{}")}} {
+		require.NoError(t, channel.Publish("", queue, true, false, p))
+	}
+
+	cfg := queueConfigOf(url)
+	cfg.Queue.Arguments = deadLetter(waiting, nil)
+	cfg.Consume.NoRequeueOnNack = true
+	deaths := make(chan string, 10)
+	metadata := make(chan message.Metadata, 10)
+	stop := startRouter(t, db, func(c *router.Config) { c.Retry.Tries = 1 }, func(r *router.Router) {
+		r.AddConsumerHandler("billing", queue, fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}), func(msg *message.Message) error {
+			if msg.UUID == "thrice" {
+				death := msg.Metadata["x-death"]
+				deaths <- death
+				if len(deaths) < 3 {
+					return fixture.ErrPlanned
+				}
+			} else {
+				metadata <- msg.Metadata
+			}
+			return fixture.Effect(msg, "billing")
+		})
+	})
+	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 }, 4*fixture.Timeout, time.Millisecond)
+	for range 2 { // the same once more
+		for _, p := range []amqp.Publishing{foreign, {MessageId: "thrice", Body: []byte("{}"), Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "thrice"}}} {
+			require.NoError(t, channel.Publish("", queue, true, false, p))
+		}
+	}
+	settled(t, db, url, queue, "billing", 2)
+	stop()
+	var ids []string
+	require.NoError(t, db.Select(&ids, `SELECT message_id FROM inbox_messages WHERE state = 'p' ORDER BY 1`))
+	require.Equal(t, []string{"foreign", "thrice"}, ids)
+	require.Len(t, deaths, 3)
+	require.Empty(t, <-deaths)
+	require.Contains(t, <-deaths, `"reason":"rejected"`)
+	require.Contains(t, <-deaths, `"count":2`)
+	seen := <-metadata
+	require.Equal(t, "1.50", seen["decimal"])
+	require.JSONEq(t, `{"a":{"b":[true]}}`, seen["table"])
+	require.Equal(t, "order", seen[rabbitmq.MetadataType])
+}
+
+// A11, D6: a message of a foreign producer whose handler fails reaches the dead-letter topic, with whatever
+// headers and properties it came, and stays there.
+func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
+	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	dead := queue + "_dead"
+	for _, name := range []string{queue, dead} {
+		_, err := channel.QueueDeclare(name, true, false, false, false, nil)
+		require.NoError(t, err)
+		t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
+	}
+	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(url)})
+	var tries atomic.Int64
+	startRouter(t, db, func(c *router.Config) {
+		c.Retry.Tries, c.DeadLetter = 1, router.DeadLetter{Topic: dead, Publisher: publisher}
+	}, func(r *router.Router) {
+		r.AddConsumerHandler("billing", queue, fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: queueConfigOf(url)}), func(*message.Message) error {
+			tries.Add(1)
+			return fixture.ErrPlanned
+		})
+	})
+	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{
+		MessageId: "m", CorrelationId: "\xff\x00", Expiration: "600000", Timestamp: time.Unix(time.Now().UnixMilli(), 0), Body: []byte("kept"),
+		Headers: amqp.Table{"CC": []any{"nobody"}, "amqp.priority": "high"},
+	}))
+	require.Eventually(t, func() bool { return depth(t, channel, dead) == 1 }, 4*fixture.Timeout, 10*time.Millisecond)
+	letter, found, err := channel.Get(dead, true)
+	require.NoError(t, err)
+	require.True(t, found)
+	require.Equal(t, "m kept \xff\x00", letter.MessageId+" "+string(letter.Body)+" "+letter.CorrelationId)
+	require.Empty(t, letter.Expiration)
+	require.EqualValues(t, 1, tries.Load())
+}
+
+// B6: a failed message goes to the dead-letter exchange where Watermill's own subscriber is configured so, and does not wait in the inbox.
+func TestB6_DeadLetterExchangeOfWatermillsSubscriber(t *testing.T) {
+	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	dead := queue + "_dead"
+	_, err := channel.QueueDeclare(dead, true, false, false, false, nil)
+	require.NoError(t, err)
+	cfg := queueConfigOf(url)
+	cfg.Queue.Arguments = amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead}
+	cfg.Consume.NoRequeueOnNack = true
+	for _, name := range []string{queue, dead} {
+		t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
+	}
+	subscriber, err := wmamqp.NewSubscriber(cfg, watermill.NopLogger{})
+	require.NoError(t, err)
+	startRouter(t, db, func(c *router.Config) { c.Retry.Tries = 1 }, func(r *router.Router) {
+		r.AddConsumerHandler("billing", queue, subscriber, func(*message.Message) error { return fixture.ErrPlanned })
+	})
+	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "m", Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "m"}}))
+	require.Eventually(t, func() bool { return depth(t, channel, dead) == 1 }, fixture.Timeout, 10*time.Millisecond)
+}

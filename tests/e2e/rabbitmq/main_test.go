@@ -1,0 +1,84 @@
+// Package rabbitmq_test tests services on RabbitMQ, with restarts, lost connections and dead letters.
+package rabbitmq_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/jmoiron/sqlx"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+
+// depth is how many messages are ready in a queue.
+func depth(t *testing.T, channel *amqp.Channel, queue string) int {
+	q, err := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
+	require.NoError(t, err)
+	return q.Messages
+}
+
+func amqpPublisher(t *testing.T, cfg rabbitmq.PublisherConfig) *rabbitmq.Publisher {
+	p, err := rabbitmq.NewPublisher(cfg, watermill.NopLogger{})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, p.Close()) })
+	return p
+}
+
+// startRouter runs a router over a database until the test or stop ends it.
+func startRouter(t *testing.T, db *sqlx.DB, change func(*router.Config), add func(*router.Router)) (stop func()) {
+	t.Helper()
+	work := uow.New(uow.SQLX(db), dialect.Postgres)
+	cfg := router.Config{UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)}
+	if change != nil {
+		change(&cfg)
+	}
+	r, err := router.New(cfg, watermill.NopLogger{})
+	require.NoError(t, err)
+	add(r)
+	result := make(chan error, 1)
+	go func() { result <- r.Run(context.Background()) }()
+	testutil.AwaitRunning(t, r, result)
+	stopped := false
+	stop = func() {
+		if stopped {
+			return
+		}
+		stopped = true
+		require.NoError(t, r.Close())
+		select {
+		case err := <-result:
+			require.NoError(t, err)
+		case <-time.After(4 * fixture.Timeout):
+			require.FailNow(t, "the router did not stop")
+		}
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+// settled waits until a consumer has had n effects and its queue is empty, and checks that each message
+// had one.
+func settled(t *testing.T, db *sqlx.DB, url, queue, consumer string, n int) {
+	t.Helper()
+	channel := fixture.AMQPChannel(t, url)
+	fixture.AwaitEffects(t, db, consumer, n)
+	require.Eventually(t, func() bool { return depth(t, channel, queue) == 0 }, 12*fixture.Timeout, 10*time.Millisecond, "the queue is not empty")
+	fixture.RequireEffects(t, db, consumer, n)
+}
+
+func queueConfigOf(url string) wmamqp.Config { return wmamqp.NewDurableQueueConfig(url) }

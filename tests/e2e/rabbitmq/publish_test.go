@@ -1,0 +1,131 @@
+package rabbitmq_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+)
+
+var quick = outboxstore.ForwarderConfig{
+	Poll: 20 * time.Millisecond, MinRetry: time.Millisecond, MaxRetry: 10 * time.Millisecond, MaxPause: 100 * time.Millisecond, MaxRejections: 3,
+}
+
+// appendTo stages a message, and returns a function that reads its row.
+func appendTo(t *testing.T, store *outboxstore.Store, topic, id string, size int) (row func() outboxstore.Row) {
+	t.Helper()
+	results, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage(id, []byte(strings.Repeat("x", size)))})
+	require.NoError(t, err)
+	return func() outboxstore.Row {
+		row, err := store.Read(t.Context(), results[0].Seq)
+		require.NoError(t, err)
+		return row
+	}
+}
+
+// C5, C6: what the broker will never take is dead after its rejections, with the reason; everything else
+// goes through beside it.
+func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
+	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+	cfg := queueConfigOf(url)
+	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+	cfg.Exchange.GenerateName = func(topic string) string {
+		if topic == "missing" {
+			return "no_such_" + queue
+		}
+		return ""
+	}
+	store := fixture.NewOutbox(db)
+	missing := appendTo(t, store, "missing", "m", 1)
+	unbound := appendTo(t, store, "unbound_"+queue, "m", 1)
+	for i := range 50 {
+		appendTo(t, store, queue, fixture.ID(i), 1)
+	}
+	// The queue's depth would not do: what was in flight when a refusal closed the channel is there twice.
+	forwarded := func() (rows []int) {
+		require.NoError(t, db.Select(&rows, `SELECT rejections FROM outbox_messages WHERE state = 'forwarded'`))
+		return rows
+	}
+	stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: cfg}), quick)
+	require.Eventually(t, func() bool {
+		return len(forwarded()) == 50 && missing().State == "dead" && unbound().State == "dead"
+	}, 4*fixture.Timeout, 10*time.Millisecond)
+	stop()
+	require.GreaterOrEqual(t, depth(t, channel, queue), 50)
+	require.Contains(t, missing().LastError, `exchange "no_such_`+queue+`"`)
+	require.Contains(t, missing().LastError, "NOT_FOUND")
+	require.Contains(t, unbound().LastError, "no queue is bound for the message")
+	require.Equal(t, 3, missing().Rejections)
+	require.Equal(t, 3, unbound().Rejections)
+	require.Equal(t, make([]int, 50), forwarded(), "nobody else was refused")
+}
+
+// C6: a message over the broker's own bound is dead, and names both sizes.
+func TestC6_MessageOverTheBrokersBound(t *testing.T) {
+	t.Parallel()
+	server := servicetest.PrivateRabbitMQ(t)
+	// RabbitMQ 3 reads the limit from the application environment, and RabbitMQ 4 from a persistent term.
+	out, err := server.Ctl(t.Context(), "eval", "application:set_env(rabbit, max_message_size, 1000), persistent_term:put(max_message_size, 1000).")
+	require.NoError(t, err, out)
+	db := fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	channel, queue := fixture.AMQPChannel(t, server.URL), fixture.QueueName()
+	_, err = channel.QueueDeclare(queue, true, false, false, false, nil)
+	require.NoError(t, err)
+	store := fixture.NewOutbox(db)
+	large, small := appendTo(t, store, queue, "large", 1001), appendTo(t, store, queue, "small", 1000)
+	stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(server.URL)}), quick)
+	require.Eventually(t, func() bool { return large().State == "dead" && small().State == "forwarded" }, 4*fixture.Timeout, 10*time.Millisecond)
+	stop()
+	require.Contains(t, large().LastError, "1001")
+	require.Zero(t, small().Rejections)
+	require.Positive(t, depth(t, channel, queue), "twice, perhaps: it was in flight when the channel was closed because of the other one")
+}
+
+// C4, C5, C6: a connection that is cut before the broker has the message, or before its confirmation,
+// spends no rejection; the row waits, and is published when the broker is back, the second time perhaps.
+func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
+	for _, stream := range []string{"upstream", "downstream"} {
+		t.Run(stream, func(t *testing.T) {
+			url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+			proxy, through := servicetest.NewURLProxy(t, url)
+			channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
+			require.NoError(t, err)
+			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+			store := fixture.NewOutbox(db)
+			stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(through)}), quick)
+			first := appendTo(t, store, queue, "first", 1)
+			require.Eventually(t, func() bool { return first().State == "forwarded" }, fixture.Timeout, time.Millisecond)
+
+			proxy.Hurt(t, "timeout", stream, map[string]any{"timeout": 0})
+			second := appendTo(t, store, queue, "second", 1)
+			require.Eventually(t, func() bool { return second().State == "leased" }, fixture.Timeout, time.Millisecond)
+			if stream == "downstream" {
+				require.Eventually(t, func() bool { return depth(t, channel, queue) == 2 }, fixture.Timeout, time.Millisecond)
+			}
+			proxy.Cut()
+			require.Eventually(t, func() bool { return second().State == "pending" }, fixture.Timeout, time.Millisecond)
+			proxy.Heal()
+			proxy.Restore(t)
+			require.Eventually(t, func() bool { return second().State == "forwarded" }, fixture.Timeout, time.Millisecond)
+			stop()
+			require.Zero(t, second().Rejections)
+			sent := 2
+			if stream == "downstream" {
+				sent = 3
+			}
+			require.Equal(t, sent, depth(t, channel, queue))
+		})
+	}
+}

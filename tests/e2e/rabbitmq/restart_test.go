@@ -1,0 +1,98 @@
+package rabbitmq_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+)
+
+// A19, C5, C6: RabbitMQ is stopped and started under load, and crashes, and its memory
+// alarm is raised and cleared. Consumer and forwarder come back by themselves; no message is lost,
+// none has two effects.
+func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
+	t.Parallel()
+	server := servicetest.PrivateRabbitMQ(t)
+	db := fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	queue, store := fixture.QueueName(), fixture.NewOutbox(db)
+	subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: queueConfigOf(server.URL), InFlight: 16})
+	require.NoError(t, subscriber.SubscribeInitialize(queue))
+	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(server.URL), ConfirmTimeout: 5 * time.Second})
+	startRouter(t, db, func(c *router.Config) {
+		c.Publisher = publisher
+		c.Forwarder = outboxstore.ForwarderConfig{Workers: 32, Poll: 20 * time.Millisecond, MaxPause: time.Second, Lease: 5 * time.Second}
+	}, func(r *router.Router) {
+		r.AddConsumerHandler("billing", queue, subscriber, func(msg *message.Message) error { return fixture.Effect(msg, "billing") })
+	})
+
+	// The load goes on until the faults are over.
+	pause := 20 * time.Millisecond // between messages
+	if fixture.Full() {
+		pause = 2 * time.Millisecond
+	}
+	// It slows down when a step has had enough messages, because a restart takes long on a busy machine.
+	var inStep atomic.Int64
+	appended := make(chan int)
+	loading, stop := context.WithCancel(t.Context())
+	defer stop()
+	go func() {
+		n := 0
+		for ; loading.Err() == nil; n++ {
+			if _, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: queue, Message: message.NewMessage(fixture.ID(n), []byte("{}"))}); err != nil {
+				break
+			}
+			time.Sleep(pause)
+			if inStep.Add(1) > int64(fixture.Size(150, 5000)) {
+				time.Sleep(10 * pause)
+			}
+		}
+		appended <- n
+	}()
+	progress := func() {
+		t.Helper()
+		inStep.Store(0)
+		defer inStep.Store(0)
+		before := fixture.Effects(t, db, "billing")
+		require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") > before+50 }, 12*fixture.Timeout, 10*time.Millisecond, "nothing is handled any more")
+	}
+	progress()
+	ends := []func() error{server.Stop, server.Kill}
+	if fixture.Full() {
+		ends = append(ends, server.Stop, server.Kill)
+	}
+	for _, end := range ends {
+		require.NoError(t, end())
+		require.NoError(t, server.Start(t.Context()))
+		progress()
+	}
+	alarm(t, server, "0")
+	inStep.Store(0)
+	require.Eventually(t, func() bool { // until the forwarder has nothing it could publish
+		var waiting int
+		require.NoError(t, db.Get(&waiting, `SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`))
+		return waiting > 100
+	}, 6*fixture.Timeout, 10*time.Millisecond)
+	alarm(t, server, "0.6")
+	progress()
+	stop()
+	n := <-appended
+	settled(t, db, server.URL, queue, "billing", n)
+	fixture.RequireForwarded(t, store)
+	t.Logf("%d messages: double=0 lost=0", n)
+}
+
+func alarm(t *testing.T, server *services.Server, watermark string) {
+	t.Helper()
+	out, err := server.Ctl(t.Context(), "set_vm_memory_high_watermark", watermark)
+	require.NoError(t, err, out)
+}
