@@ -5,19 +5,40 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
+		_ = os.RemoveAll(buildDir)
+		os.Exit(code)
+	}))
+}
 
-// cli is the command line tool, built for the test.
+// buildDir holds the executable that all tests share. It is empty until a test needs the tool.
+var buildDir string
+
+var buildOnce = sync.OnceValues(func() (path string, err error) {
+	if buildDir, err = os.MkdirTemp("", "watermill-inbox-cli"); err != nil {
+		return "", err
+	}
+	path = filepath.Join(buildDir, "watermill-inbox")
+	// Unlike "go build", "go run" caches the linked executable.
+	if out, err := exec.Command("go", "run", "-exec", "cp", "../../../cmd/watermill-inbox", path).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%w: %s", err, out)
+	}
+	return path, nil
+})
+
+// cli is the command line tool.
 type cli struct {
 	path string
 	env  []string
@@ -25,10 +46,8 @@ type cli struct {
 
 func buildCLI(t *testing.T) cli {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "watermill-inbox")
-	// Unlike "go build", "go run" caches the linked executable.
-	out, err := exec.CommandContext(t.Context(), "go", "run", "-exec", "cp", "../../../cmd/watermill-inbox", path).CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	path, err := buildOnce()
+	require.NoError(t, err)
 	return cli{path: path}
 }
 
