@@ -44,7 +44,7 @@ func triesByDefault(t *testing.T) int {
 	})
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
-	<-r.Running()
+	testutil.AwaitRunning(t, r, ended)
 	require.NoError(t, broker.Publish("in", message.NewMessage("m", nil)))
 	require.Eventually(t, func() bool {
 		failed, err := inbox.Failing(t.Context(), inboxstore.DeadFilter{})
