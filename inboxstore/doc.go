@@ -36,8 +36,8 @@
 // marked as dead.
 //   - Look up a message and its errors: [Store.Find], [Store.Attempts].
 //   - List failures: [Store.Failing], [Store.FailureGroups].
-//   - Manage delayed retries: [Store.ListWaiting], [Store.RetryNow], [Store.GiveUp].
-//   - Manage dead messages: [Store.ListDead], [Store.ReplayDead], [Store.EditDead],
+//   - Manage delayed retries: [Store.ListWaiting], [Store.ReadWaiting], [Store.RetryNow], [Store.GiveUp].
+//   - Manage dead messages: [Store.ListDead], [Store.ReadDead], [Store.ReplayDead], [Store.EditDead],
 //     [Store.DiscardDead].
 //   - Pause a consumer: [Store.Pause], [Store.Resume], [Store.Pauses].
 //   - Erase the data of a message or a tenant: [Store.Erase].

@@ -25,13 +25,15 @@
 //	})
 //	return watermillRouter.Run(ctx)
 //
+// Replayed messages need a second handler; see [Chain].
+//
 // # Tasks
 //
 // These also apply to the handlers of package router:
 //
 //   - Fail a message without retries: [Permanent].
 //   - Read the attempt number: [Attempt].
-//   - Compensate for a dead message: [DeadHook].
+//   - Compensate for a dead message: set OnDead to a [DeadHook].
 //   - Report the failed messages of a batch: [BatchError].
 //   - Deduplicate CloudEvents: [CloudEventID].
 //

@@ -72,7 +72,7 @@ func (c *InboxConfig) setDefaults() {
 		c.Consumer = defaultConsumer
 	}
 	if c.MessageID == nil {
-		c.MessageID = func(msg *message.Message) string { return msg.UUID }
+		c.MessageID = identity.DefaultMessageID
 	}
 	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{})
 }

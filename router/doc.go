@@ -8,6 +8,7 @@
 //	work := uow.New(uow.SQL(db), dialect.Postgres)
 //	r, err := router.New(router.Config{
 //		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher,
+//		EnableInbox: router.On, EnableOutbox: router.On, // the default for brokers, but not for GoChannel
 //	}, logger)
 //	if err != nil {
 //		return err
@@ -23,7 +24,6 @@
 //	return r.Run(ctx)
 //
 // Write through [uow.Tx]. Writes made directly on the pool are not rolled back, so a retry repeats them.
-// With Watermill's GoChannel, the inbox and the outbox are off by default; see [Config.EnableInbox].
 //
 // At startup the router checks the configuration and the database. It logs a plan for each handler,
 // which lists the consumer, mode, ordering and failure strategy. The router also runs the outbox
@@ -33,8 +33,9 @@
 //
 //   - Publish from a handler: return the messages from a handler of [Router.AddHandler].
 //   - Set options per subscriber: [Configure] and [SubscriberConfig].
+//   - Choose which messages are duplicates: [SubscriberConfig.MessageID] and [SubscriberConfig.IdempotencyKey].
 //   - Change retries and backoff: [Retry] and [middleware.Permanent].
-//   - Act on dead messages: [middleware.DeadHook] and [DeadLetter].
+//   - Compensate for dead messages: [SubscriberConfig.OnDead]. To send them to a topic instead: [DeadLetter].
 //   - Call a remote service without holding a transaction: [Leased].
 //   - Raise the throughput: [Parallel], [SubscriberConfig.Batch] and [Router.AddBatchHandler].
 //   - Keep messages in order: [SubscriberConfig.OrderingKey] and [SubscriberConfig.Ordered].

@@ -187,7 +187,7 @@ func (h *handler) strictChecks() message.HandlerMiddleware {
 func (h *handler) identityFunctions() identity.Functions {
 	cfg := h.plan.spec.cfg
 	if cfg.MessageID == nil {
-		cfg.MessageID = func(msg *message.Message) string { return msg.UUID }
+		cfg.MessageID = identity.DefaultMessageID
 	}
 	return identity.Functions{Consumer: h.consumer, MessageID: cfg.MessageID, IdempotencyKey: cfg.IdempotencyKey}
 }

@@ -13,6 +13,9 @@ type Functions struct {
 	IdempotencyKey      func(*message.Message) (tenant, key string)
 }
 
+// DefaultMessageID is the MessageID function if the application sets none.
+func DefaultMessageID(msg *message.Message) string { return msg.UUID }
+
 func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
 	if f.IdempotencyKey == nil {
 		return "", ""
