@@ -130,7 +130,7 @@ func (c *consumer) resume() (bool, error) {
 		} else if !wait {
 			break
 		}
-		if !c.subscription.sleep(pauses.Tick) {
+		if !c.sleep(pauses.Tick) {
 			return false, nil
 		}
 	}
