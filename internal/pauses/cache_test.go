@@ -24,20 +24,24 @@ func TestSnapshotReuse(t *testing.T) {
 		query, wait time.Duration
 		reused      bool
 	}{
-		"a fresh snapshot is reused":       {(*Cache).Usable, MaxAge / 4, MaxAge / 2, true},
-		"its age includes a quick query":   {(*Cache).Usable, MaxAge / 4, MaxAge * 3 / 4, false},
-		"a slow query has a grace period":  {(*Cache).Usable, MaxAge, MaxAge - 1, true},
-		"the grace period ends":            {(*Cache).Usable, MaxAge, MaxAge, false},
-		"Current ignores the grace period": {(*Cache).Current, MaxAge, 0, false},
+		"a fresh snapshot is reused":              {(*Cache).Usable, MaxAge / 4, MaxAge / 2, true},
+		"a snapshot's age includes a quick query": {(*Cache).Usable, MaxAge / 4, MaxAge * 3 / 4, false},
+		"a slow query has a grace period":         {(*Cache).Usable, MaxAge, MaxAge - 1, true},
+		"a query of half MaxAge is quick":         {(*Cache).Usable, MaxAge / 2, MaxAge / 2, false},
+		"a query above half MaxAge is slow":       {(*Cache).Usable, MaxAge/2 + 1, MaxAge - 1, true},
+		"the grace period ends":                   {(*Cache).Usable, MaxAge, MaxAge, false},
+		"Current ignores the grace period":        {(*Cache).Current, MaxAge, 0, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			cache := NewCache(slowSource(c.query))
-			first, err := c.read(cache, t.Context())
-			require.NoError(t, err)
-			time.Sleep(c.wait)
-			second, err := c.read(cache, t.Context())
-			require.NoError(t, err)
-			require.Equal(t, c.reused, first == second, name)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cache := NewCache(slowSource(c.query))
+				first, err := c.read(cache, t.Context())
+				require.NoError(t, err)
+				time.Sleep(c.wait)
+				second, err := c.read(cache, t.Context())
+				require.NoError(t, err)
+				require.Equal(t, c.reused, first == second, "reused")
+			})
 		})
 	}
 }

@@ -23,11 +23,12 @@ func TestScan(t *testing.T) {
 	rules{
 		"claims are full until one finds a row":                    {full, claims(), full},
 		"a claim resumes a second before the newest due time":      {full, claims(row, Row{Due: 40 * second}), resumes(49 * second)},
-		"rows with an ordering key do not advance it":              {full, claims(row, Row{Key: "k", Due: 60 * second}), resumes(49 * second)},
+		"rows with an ordering key do not advance the scan":        {full, claims(row, Row{Key: "k", Due: 60 * second}), resumes(49 * second)},
 		"one claim per second is full":                             {full, claims(row), after(time.Second), full, resumes(49 * second)},
-		"only a backdated row rewinds it":                          {full, claims(row), rewind(60 * second), resumes(49 * second), rewind(10 * second), resumes(9 * second)},
+		"only a backdated row rewinds the scan":                    {full, claims(row), rewind(60 * second), resumes(49 * second), rewind(10 * second), resumes(9 * second)},
 		"a release forces a full claim, even during another claim": {full, releases(mail), claims(row), full},
 		"a full claim that ended early is repeated":                {full, claims(row), func(s *scenario) { s.scan().RepeatFull() }, full},
+		"forgetting a filter forces a full claim":                  {full, claims(row), func(s *scenario) { s.set.Forget(mail) }, full},
 		"each topic has a separate position":                       {full, claims(row), func(s *scenario) { s.True(s.set.OfTopic("mail").Next(s.now).Full) }},
 		"the scan of the keys resumes where it stopped": {
 			func(s *scenario) { s.scan().Seen(nil, "k") },
@@ -37,8 +38,8 @@ func TestScan(t *testing.T) {
 			func(s *scenario) { s.scan().SeenKeyless(nil, true); s.scan().SeenKeyless(nil, false) },
 			func(s *scenario) { s.True(s.scan().Next(s.now).Keyed) },
 		},
-		"keys are found by due time for ten seconds": {byDueTime(true), after(9 * time.Second), sparse(true), byDueTime(true), after(time.Second), sparse(false)},
-		"an incomplete search by due time ends that": {byDueTime(true), byDueTime(false), sparse(false)},
+		"keys are found by due time for ten seconds":             {byDueTime(true), after(9 * time.Second), sparse(true), byDueTime(true), after(time.Second), sparse(false)},
+		"an incomplete search by due time restores the key scan": {byDueTime(true), byDueTime(false), sparse(false)},
 	}.check(t)
 }
 
@@ -50,13 +51,13 @@ func TestKeyMark(t *testing.T) {
 	commits := func(seq int64) step { return func(s *scenario) { s.set.RewindKeys(seq) } }
 	none := from(NoKeyMark)
 	rules{
-		"the mark lags the oldest unfinished row":    {none, oldest(1000), from(1000 - keyMarkLag)},
-		"without such a row, it lags the last claim": {none, oldest(0, Row{Seq: 2000}, Row{Seq: 1500}), from(2000 - keyMarkLag)},
-		"a new table needs no mark":                  {none, oldest(keyMarkLag), none},
-		"it expires after a second":                  {none, oldest(1000), after(time.Second), none},
-		"a late commit lowers it":                    {none, oldest(1000), commits(10), from(10)},
-		"so does a commit during the search":         {none, commits(10), oldest(1000), from(10)},
-		"a release drops it":                         {none, oldest(1000), releases(mail), none},
+		"the mark lags the oldest unfinished row":               {none, oldest(1000), from(1000 - keyMarkLag)},
+		"without unfinished rows, the mark lags the last claim": {none, oldest(0, Row{Seq: 2000}, Row{Seq: 1500}), from(2000 - keyMarkLag)},
+		"a new table needs no mark":                             {none, oldest(keyMarkLag), none},
+		"the mark expires after a second":                       {none, oldest(1000), after(time.Second), none},
+		"a late commit lowers the mark":                         {none, oldest(1000), commits(10), from(10)},
+		"a commit during the search lowers the mark":            {none, commits(10), oldest(1000), from(10)},
+		"a release drops the mark":                              {none, oldest(1000), releases(mail), none},
 	}.check(t)
 }
 
@@ -72,6 +73,7 @@ func TestFilterScan(t *testing.T) {
 		r.Clock = 100 * second
 		return func(s *scenario) { s.more = s.set.OfFilter(orders).Finish(s.pos, r, s.now) }
 	}
+	keysFrom := func(want int64) step { return func(s *scenario) { searches(true)(s); s.Equal(want, s.pos.KeysFrom) } }
 	more := func(want bool) step { return func(s *scenario) { s.Equal(want, s.more, "more") } }
 	queue := func(keys ...string) step { return func(s *scenario) { s.set.Enqueue(keys) } }
 	full, resumes, nothing := from(beforeAnyDue), from(99*second), finds(FilterResult{})
@@ -83,6 +85,7 @@ func TestFilterScan(t *testing.T) {
 	}
 	rules{
 		"claims skip the rows that a full claim has read": {full, nothing, more(false), resumes, after(time.Second), full},
+		"a resumed claim advances the scan":               {full, nothing, resumes, finds(FilterResult{Rows: []Row{{Due: 200 * second}}}), from(199 * second)},
 		"a filled claim resumes within the backlog":       {full, finds(FilterResult{Filled: true, Rows: []Row{{Due: 50 * second}}}), from(49 * second)},
 		"rows that keys crowded out are claimed once there is room": {
 			full, finds(FilterResult{Filled: true, Rows: []Row{{Key: "a"}}}), resumes, nothing, more(true), full,
@@ -97,11 +100,17 @@ func TestFilterScan(t *testing.T) {
 		"slow key searches take 5% of the time": {begin, slowSearch, after(19 * slow), searches(false), after(slow), searches(true)},
 		"a new mark is tried before a cooldown": {begin, slowMarkedSearch, searches(true), slowMarkedSearch, searches(false)},
 		"a restart ends the cooldown":           {begin, slowSearch, func(s *scenario) { s.set.Restart() }, searches(true), full},
+		"a release drops the key mark":          {begin, slowMarkedSearch, keysFrom(1000 - keyMarkLag), releases(orders), keysFrom(NoKeyMark)},
+		"a restart drops the key mark":          {begin, slowMarkedSearch, func(s *scenario) { s.set.Restart() }, keysFrom(NoKeyMark)},
+		"a search returns to the first key after the last page": {
+			begin, finds(FilterResult{Found: page}), begin, nothing, searches(true), func(s *scenario) { s.Empty(s.pos.AfterKey) },
+		},
 		"a search resumes after a full page of keys": {
 			begin, finds(FilterResult{Found: page}), more(true), searches(true), func(s *scenario) { s.Equal("999", s.pos.AfterKey) },
 		},
 
 		"a queued key is examined once":                  {begin, queue("a", "b", "a"), nothing, more(true), examines("a", "b"), examines()},
+		"an examined key can be queued again":            {begin, queue("a"), examines("a"), queue("a"), examines("a")},
 		"keys that did not fit are queued":               {begin, finds(FilterResult{Filled: true, Found: []string{"a", "b"}, Rows: []Row{{Key: "a"}}}), examines("b")},
 		"a long queue postpones the search for a second": {begin, nothing, queue(page...), searches(false), queue(page...), after(time.Second), searches(true)},
 	}.check(t)
@@ -127,12 +136,23 @@ type rules map[string][]step
 func (r rules) check(t *testing.T) {
 	for name, steps := range r {
 		t.Run(name, func(t *testing.T) {
-			s := &scenario{Assertions: require.New(t), now: time.Unix(1e9, 0)}
-			for _, step := range steps {
+			s := &scenario{now: time.Unix(1e9, 0)}
+			for i, step := range steps {
+				s.Assertions = require.New(stepT{t, i + 1})
 				step(s)
 			}
 		})
 	}
+}
+
+// stepT adds the position of a step to its failures.
+type stepT struct {
+	require.TestingT
+	number int
+}
+
+func (t stepT) Errorf(format string, args ...any) {
+	t.TestingT.Errorf("step %d: %s", t.number, fmt.Sprintf(format, args...))
 }
 
 func after(d time.Duration) step { return func(s *scenario) { s.now = s.now.Add(d) } }

@@ -1,6 +1,7 @@
 package outage
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -25,12 +26,24 @@ func TestBreakers(t *testing.T) {
 		"in a stalled topic, every row that failed in this pass goes last": {
 			stall, busy, dueLater(1, untried, 5*time.Second), dueLater(2, untried, 0),
 		},
-		"a new pass forgets the failures": {stall, after(time.Minute), busy, dueLater(1, untried, 0)},
+		"in a stalled topic, a failed row waits at least two poll intervals": {
+			pollsEvery(10 * time.Second), stall, busy, dueLater(1, untried, 20*time.Second),
+		},
+		"the untried rows of a stalled topic get jitter":   {stall, busy, jitters(order(2, 1))},
+		"a topic's only row gets jitter from attempt four": {busy, jitters(order(1, 4))},
+		"new rows do not extend a pass":                    {stall, after(time.Minute), defers(3, untried), busy, dueLater(1, untried, 0)},
+		"a new pass forgets the failures":                  {stall, after(time.Minute), busy, dueLater(1, untried, 0)},
 
 		"a deferral is distinguished from other retries": {
 			onlyDeferred(1, true), onlyDeferred(2, false), busy, defers(1, untried), onlyDeferred(2, true), onlyDeferred(3, false),
 		},
 	}.check(t)
+}
+
+func pollsEvery(interval time.Duration) step {
+	cfg := testConfig
+	cfg.Poll = interval
+	return func(s *scenario) { s.breakers = NewBreakers(cfg) }
 }
 
 func busy(s *scenario) { s.breakers.Open("orders", s.now) }
@@ -66,6 +79,18 @@ func defers(seq int64, failed bool) step {
 func dueLater(seq int64, failed bool, want time.Duration) step {
 	return func(s *scenario) {
 		s.Equal(want, (s.breakers.Defer(order(seq, 1), failed, s.now) - s.breakerBackoff()).Truncate(groupInterval))
+	}
+}
+
+// jitters expects the row's delay to vary by up to 100 ms.
+func jitters(row Row) step {
+	return func(s *scenario) {
+		var extra []time.Duration
+		for range 100 {
+			extra = append(extra, s.breakers.Defer(row, false, s.now)-s.breakerBackoff())
+		}
+		s.InDelta(25*time.Millisecond, slices.Min(extra), float64(25*time.Millisecond), "shortest jitter")
+		s.InDelta(75*time.Millisecond, slices.Max(extra), float64(25*time.Millisecond), "longest jitter")
 	}
 }
 

@@ -11,27 +11,28 @@ func TestDetector(t *testing.T) {
 	rules{
 		"the publisher can report an outage":    {down(false), ready(true), unavailable, down(true), ready(false)},
 		"ten unclassified errors are an outage": {repeat(9, fails(1, retry)), down(false), fails(2, retry), down(true), ready(false)},
-		"a response restarts the count":         {repeat(9, fails(1, retry)), responds(false), repeat(9, fails(1, retry)), down(false)},
+		"a response restarts the count":         {repeat(9, fails(1, retry)), respondsWithoutOutage, repeat(9, fails(1, retry)), down(false)},
 		"a partial outage is not counted":       {repeat(20, fails(1, expected)), down(false)},
 		"a probe gets ten new attempts":         {repeat(10, fails(1, retry)), backsOff(1), repeat(9, fails(1, retry)), down(false)},
-		"a response ends the outage":            {unavailable, responds(true), down(false), ready(true), backsOff(0)},
+		"a response ends the outage":            {unavailable, recovers, down(false), ready(true), backsOff(0)},
 
 		"the backoff doubles up to the limit": {
 			unavailable, backsOff(1), unavailable, backsOff(2), unavailable, backsOff(4), unavailable, backsOff(8),
 			unavailable, backsOff(16), repeat(2, unavailable, backsOff(30)),
 		},
 		"in-flight calls do not advance the backoff": {repeat(5, unavailable), backsOff(1)},
-		"a response resets the backoff":              {unavailable, backsOff(1), responds(true), unavailable, backsOff(1)},
+		"a response resets the backoff":              {unavailable, backsOff(1), recovers, unavailable, backsOff(1)},
 		"first failures do not advance the backoff": {
 			repeat(3, repeat(10, fails(1, first)), backsOff(1)),
 			repeat(10, fails(1, retry)), backsOff(1), repeat(10, fails(1, retry)), backsOff(2),
 		},
 
 		"one failing row does not fail readiness": {repeat(10, fails(1, retry)), down(true), ready(true)},
+		"readiness fails only during an outage":   {fails(1, retry), fails(2, retry), ready(true)},
 		"readiness recovers if no retry fails":    {unavailable, after(31 * time.Second), ready(false), after(time.Second), ready(true)},
 
 		"a row that meets two outages goes last until it is published": {
-			unavailable, penalty(0), responds(true), unavailable, penalty(1), func(s *scenario) { s.detector.Forget(1) }, penalty(0),
+			unavailable, penalty(0), recovers, unavailable, penalty(1), func(s *scenario) { s.detector.Forget(1) }, penalty(0),
 		},
 	}.check(t)
 }
@@ -51,9 +52,9 @@ func fails(seq int64, f Failure) step {
 	}
 }
 
-func responds(recovered bool) step {
-	return func(s *scenario) { s.Equal(recovered, s.detector.Responded(), "recovered") }
-}
+func recovers(s *scenario) { s.True(s.detector.Responded(), "recovered") }
+
+func respondsWithoutOutage(s *scenario) { s.False(s.detector.Responded(), "recovered") }
 
 func down(want bool) step { return func(s *scenario) { s.Equal(want, s.detector.Down(), "down") } }
 

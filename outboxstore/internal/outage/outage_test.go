@@ -1,6 +1,7 @@
 package outage
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -28,9 +29,23 @@ type rules map[string][]step
 func (r rules) check(t *testing.T) {
 	for name, steps := range r {
 		t.Run(name, func(t *testing.T) {
-			repeat(1, steps...)(&scenario{require.New(t), time.Unix(1e9, 0), NewDetector(testConfig), NewBreakers(testConfig), NewThrottle(testConfig)})
+			s := &scenario{now: time.Unix(1e9, 0), detector: NewDetector(testConfig), breakers: NewBreakers(testConfig), throttle: NewThrottle(testConfig)}
+			for i, step := range steps {
+				s.Assertions = require.New(stepT{t, i + 1})
+				step(s)
+			}
 		})
 	}
+}
+
+// stepT adds the position of a step to its failures.
+type stepT struct {
+	require.TestingT
+	number int
+}
+
+func (t stepT) Errorf(format string, args ...any) {
+	t.TestingT.Errorf("step %d: %s", t.number, fmt.Sprintf(format, args...))
 }
 
 func repeat(n int, steps ...step) step {

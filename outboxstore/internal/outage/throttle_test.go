@@ -10,13 +10,15 @@ func TestThrottle(t *testing.T) {
 	mail, rejected := Row{Seq: 1000, Topic: "mail", Attempt: 1}, Row{Seq: 1001, Topic: "orders", Attempt: 2, Rejections: 1}
 	unexplained, explained := Failure{First: true}, Failure{First: true, Expected: true}
 	rules{
-		"failures without any success are unexplained":   {newRowsFail(30, quick), failsAs(order(1, 1), unexplained), failsAs(order(1, 2), Failure{}), passes(order(2, 1))},
-		"a later success explains a row's next failure":  {failsAs(order(1, 1), unexplained), succeeds(mail), failsAs(order(1, 2), Failure{Expected: true})},
-		"a stored history explains a failure":            {failsAs(rejected, explained), failsAs(order(1, 3), unexplained), failsAs(order(2, 4), explained)},
-		"a healthy topic explains an eleventh failure":   {succeeds(mail), newRowsFail(9, quick), failsAs(order(1, 1), unexplained), failsAs(order(2, 1), explained)},
-		"so does a success between the topic's failures": {newRowsFail(11, quick), succeeds(order(1, 1)), failsAs(order(2, 1), explained)},
-		"a topic is healthy for an hour":                 {succeeds(mail), after(time.Hour), newRowsFail(10, quick), failsAs(order(1, 1), unexplained)},
-		"an earlier outage explains nothing":             {succeeds(mail), newRowsFail(10, quick), after(2 * time.Minute), failsAs(order(1, 1), unexplained)},
+		"failures without any success are unexplained":  {newRowsFail(30, quick), failsAs(order(1, 1), unexplained), failsAs(order(1, 2), Failure{}), passes(order(2, 1))},
+		"a later success explains a row's next failure": {failsAs(order(1, 1), unexplained), succeeds(mail), failsAs(order(1, 2), Failure{Expected: true})},
+		"a stored history explains a failure":           {failsAs(rejected, explained), failsAs(order(1, 3), unexplained), failsAs(order(2, 4), explained)},
+		"a healthy topic explains an eleventh failure":  {succeeds(mail), newRowsFail(9, quick), failsAs(order(1, 1), unexplained), failsAs(order(2, 1), explained)},
+		"a success between failures explains the next":  {newRowsFail(11, quick), succeeds(order(1, 1)), failsAs(order(2, 1), explained)},
+		"a new failure makes a topic unhealthy":         {succeeds(order(1, 1)), newRowsFail(10, quick), failsAs(order(2, 1), unexplained)},
+		"a row's failures stay explained":               {failsAs(order(1, 4), explained), failsAs(order(1, 5), Failure{Expected: true})},
+		"a topic is healthy for an hour":                {succeeds(mail), after(time.Hour), newRowsFail(10, quick), failsAs(order(1, 1), unexplained)},
+		"an earlier outage explains nothing":            {succeeds(mail), newRowsFail(10, quick), after(2 * time.Minute), failsAs(order(1, 1), unexplained)},
 
 		"ten failed retries delay only that topic's retries": {
 			repeat(9, callFails(rejected, quick)), passes(rejected), callFails(rejected, quick),
@@ -26,10 +28,19 @@ func TestThrottle(t *testing.T) {
 		"slow failures close the gate for as long as they took": {
 			repeat(10, callFails(rejected, time.Second)), after(9 * time.Second), delayed(rejected, 2*time.Second), after(time.Second), passes(rejected),
 		},
+		"the gate's backoff doubles while no row is published": {
+			repeat(2, repeat(10, callFails(rejected, quick)), after(1500*time.Millisecond)), delayed(rejected, 2*time.Second),
+		},
+		"a success in any topic resets the gate's backoff": {
+			repeat(2, succeeds(mail), repeat(10, callFails(rejected, quick)), after(1500*time.Millisecond)), passes(rejected),
+		},
 		"a successful retry ends the throttling": {repeat(10, callFails(rejected, quick)), succeeds(order(1, 4)), passes(rejected)},
 
 		"untried rows are spread over half of the workers, and delayed only once": {
 			succeeds(mail), newRowsFail(20, quick), delayed(order(1, 1), quick/4), delayed(order(2, 1), quick/2), passes(order(1, 2)),
+		},
+		"a successful first attempt ends the delay of untried rows": {
+			succeeds(mail), newRowsFail(20, quick), delayed(order(1, 1), quick/4), succeeds(order(2, 1)), passes(order(3, 1)),
 		},
 		"a row beyond MaxBackoff can be delayed again": {
 			succeeds(mail), newRowsFail(20, 80*time.Second),
