@@ -105,6 +105,12 @@ func TestFilterScan(t *testing.T) {
 		"a search returns to the first key after the last page": {
 			begin, finds(FilterResult{Found: page}), begin, nothing, searches(true), func(s *scenario) { s.Empty(s.pos.AfterKey) },
 		},
+		"a claim that read the clock before another finished still searches": {
+			begin, nothing, after(-time.Millisecond), searches(true),
+		},
+		"an expired cooldown does not apply to a concurrent claim": {
+			begin, slowSearch, after(20 * slow), begin, finds(FilterResult{Found: page}), after(-time.Millisecond), searches(true),
+		},
 		"a search resumes after a full page of keys": {
 			begin, finds(FilterResult{Found: page}), more(true), searches(true), func(s *scenario) { s.Equal("999", s.pos.AfterKey) },
 		},

@@ -40,6 +40,7 @@ type FilterScan struct {
 	fullAt   time.Time // when the next claim searches all due times and expired leases
 	crowded  bool      // rows with ordering keys filled the last full claim, so it may have left others
 	searchAt time.Time // when the next claim searches for ordering keys
+	cooling  bool      // searchAt is the end of a cooldown, rather than the time of the last search
 	cursor   string    // that search resumes after this key
 	queue    []string
 	queued   map[string]bool
@@ -92,8 +93,10 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 		p.From = beforeAnyDue
 	}
 	s.rewound = math.MaxInt64
+	// A concurrent Finish may have set searchAt after the caller read now, which is not a cooldown.
+	allowed := !s.cooling || !now.Before(s.searchAt)
 	// While the queue has enough work, search only often enough that no key is starved.
-	p.Search = !now.Before(s.searchAt) && (len(s.queue) < MaxKeys/2 || now.Sub(s.searchAt) >= FullEvery)
+	p.Search = allowed && (len(s.queue) < MaxKeys/2 || now.Sub(s.searchAt) >= FullEvery)
 	if p.Search {
 		p.KeysFrom = s.keys.next(now)
 	}
@@ -135,7 +138,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 	s.mark = min(s.mark, s.rewound)
 	s.keys.seen(r.Rows)
 	if p.Search {
-		s.cursor, s.searchAt = "", now
+		s.cursor, s.searchAt, s.cooling = "", now, false
 		if len(r.Found) == MaxKeys {
 			s.cursor = r.Found[MaxKeys-1]
 		} else if p.AfterKey == "" {
@@ -145,7 +148,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 			}
 			// A new mark may make the next search cheap, so cool down only if that has failed before.
 			if s.slow = slow && (s.slow || !marks || s.keys.seq <= 0); s.slow {
-				s.searchAt = now.Add(cooldown(r.SearchTook))
+				s.searchAt, s.cooling = now.Add(cooldown(r.SearchTook)), true
 			}
 		}
 	}
