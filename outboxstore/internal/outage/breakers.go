@@ -4,8 +4,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 )
 
 // Breakers holds a circuit breaker for each topic whose destination is busy, for example because a
@@ -21,8 +19,8 @@ type Breakers struct {
 	yield time.Duration
 
 	mu       sync.Mutex
-	topics   bounded.Map[string, *breaker]
-	deferred bounded.Map[int64, int] // by Seq, the last attempt of each row that was deferred on every claim
+	topics   map[string]*breaker
+	deferred map[int64]int // by Seq, the last attempt of each row that was deferred on every claim
 }
 
 // breaker is the circuit breaker of one topic.
@@ -46,9 +44,10 @@ const (
 
 // NewBreakers returns breakers that are all closed.
 func NewBreakers(cfg Config) *Breakers {
-	b := &Breakers{cfg: cfg, yield: min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry)}
-	b.topics.Limit, b.deferred.Limit = maxTopics, maxRows
-	return b
+	return &Breakers{
+		cfg: cfg, yield: min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
+		topics: map[string]*breaker{}, deferred: map[int64]int{},
+	}
 }
 
 // Open stops publishing to a busy topic for a backoff. It reports whether the caller should log the
@@ -56,10 +55,11 @@ func NewBreakers(cfg Config) *Breakers {
 func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t, found := b.topics.Get(topic)
+	t, found := b.topics[topic]
 	if !found {
+		clearIfFull(b.topics, maxTopics)
 		t = &breaker{}
-		b.topics.Set(topic, t)
+		b.topics[topic] = t
 	}
 	if now.After(t.until) { // while open, results of in-flight calls do not extend the backoff
 		// The topic's deferred rows are claimed again after each backoff, in groups. For a very large
@@ -81,7 +81,7 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 func (b *Breakers) IsOpen(topic string, now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t, found := b.topics.Get(topic)
+	t, found := b.topics[topic]
 	return found && now.Before(t.until)
 }
 
@@ -90,10 +90,11 @@ func (b *Breakers) IsOpen(topic string, now time.Time) bool {
 func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.OnlyDeferred(row) {
-		b.deferred.Set(row.Seq, row.Attempt)
+	clearIfFull(b.deferred, maxRows)
+	if b.onlyDeferred(row) {
+		b.deferred[row.Seq] = row.Attempt
 	}
-	t, found := b.topics.Get(row.Topic)
+	t, found := b.topics[row.Topic]
 	if !found {
 		return 0
 	}
@@ -117,8 +118,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 func (b *Breakers) Published(row Row) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.deferred.Delete(row.Seq)
-	if t, found := b.topics.Get(row.Topic); found {
+	delete(b.deferred, row.Seq)
+	if t, found := b.topics[row.Topic]; found {
 		t.trips, t.until = 0, time.Time{}
 	}
 }
@@ -126,11 +127,13 @@ func (b *Breakers) Published(row Row) {
 // OnlyDeferred reports whether the row is on its first claim, or was released after each earlier
 // claim only because this forwarder found its topic busy.
 func (b *Breakers) OnlyDeferred(row Row) bool {
-	if row.Attempt == 1 {
-		return true
-	}
-	last, _ := b.deferred.Get(row.Seq)
-	return last == row.Attempt-1
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.onlyDeferred(row)
+}
+
+func (b *Breakers) onlyDeferred(row Row) bool {
+	return row.Attempt == 1 || b.deferred[row.Seq] == row.Attempt-1
 }
 
 // spread returns the time over which the deferred rows become due.

@@ -49,7 +49,7 @@ func pollsEvery(interval time.Duration) step {
 func busy(s *scenario) { s.breakers.Open("orders", s.now) }
 
 func (s *scenario) breakerBackoff() time.Duration {
-	t, _ := s.breakers.topics.Get("orders")
+	t := s.breakers.topics["orders"]
 	return t.until.Sub(s.now)
 }
 

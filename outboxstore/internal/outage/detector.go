@@ -1,10 +1,6 @@
 package outage
 
-import (
-	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
-)
+import "time"
 
 // Detector decides whether the broker is unavailable. An outage begins when the publisher reports
 // one, or after [Probes] consecutive unclassified errors. Errors that a partial outage explains (see
@@ -18,7 +14,7 @@ import (
 type Detector struct {
 	cfg         Config
 	backoffEnd  time.Time
-	interrupted bounded.Map[int64, int] // by Seq, how often an unpublished row found the broker unavailable
+	interrupted map[int64]int // by Seq, how often an unpublished row found the broker unavailable
 	evidence
 }
 
@@ -38,30 +34,33 @@ type evidence struct {
 }
 
 // maxInterrupted limits Detector.interrupted. An entry is not removed when another forwarder
-// publishes its row, so the map would otherwise keep growing.
+// publishes its row, so the map would otherwise keep growing. The limit applies only when the
+// broker responds, because the penalties are needed during an outage.
 const maxInterrupted = 10_000
 
 // NewDetector returns a detector that considers the broker available.
 func NewDetector(cfg Config) *Detector {
-	return &Detector{cfg: cfg, interrupted: bounded.Map[int64, int]{Limit: maxInterrupted}}
+	return &Detector{cfg: cfg, interrupted: map[int64]int{}}
 }
 
 // Responded records that the broker accepted or rejected a message, or reported a busy destination.
 // It reports whether that has ended an outage.
 func (d *Detector) Responded() (recovered bool) {
+	if len(d.interrupted) > maxInterrupted {
+		clear(d.interrupted)
+	}
 	recovered = d.trips > 0
 	d.evidence = evidence{}
 	return recovered
 }
 
 // Forget drops the failures of a row that was published.
-func (d *Detector) Forget(seq int64) { d.interrupted.Delete(seq) }
+func (d *Detector) Forget(seq int64) { delete(d.interrupted, seq) }
 
 // Unavailable records that the publisher reported an outage. It reports whether the detector went
 // down as a result.
 func (d *Detector) Unavailable(seq int64, err error, now time.Time) (tripped bool) {
-	n, _ := d.interrupted.Get(seq)
-	d.interrupted.Set(seq, n+1)
+	d.interrupted[seq]++
 	d.failReadiness(err, now)
 	return d.trip()
 }
@@ -116,8 +115,7 @@ func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 // Penalty is positive for a row that may itself be causing outages, because it has found the broker
 // unavailable at least twice. Rows with a lower penalty should be published first.
 func (d *Detector) Penalty(seq int64) int {
-	n, _ := d.interrupted.Get(seq)
-	return max(n-1, 0)
+	return max(d.interrupted[seq]-1, 0)
 }
 
 // Readiness returns the last publish error during an outage, and otherwise nil. oldestCall is the

@@ -31,6 +31,10 @@ func TestDetector(t *testing.T) {
 		"readiness fails only during an outage":   {fails(1, retry), fails(2, retry), ready(true)},
 		"readiness recovers if no retry fails":    {unavailable, after(31 * time.Second), ready(false), after(time.Second), ready(true)},
 
+		"penalties survive an outage with any number of rows": {repeat(2, unavailableFor(maxInterrupted+1)), penalty(1)},
+		"a response drops the penalties only above the limit": {
+			repeat(2, unavailableFor(maxInterrupted)), recovers, penalty(1), unavailableFor(maxInterrupted + 1), recovers, penalty(0),
+		},
 		"a row that meets two outages goes last until it is published": {
 			unavailable, penalty(0), recovers, unavailable, penalty(1), func(s *scenario) { s.detector.Forget(1) }, penalty(0),
 		},
@@ -42,6 +46,14 @@ var errPublish = errors.New("publish failed")
 func unavailable(s *scenario) {
 	wasDown := s.detector.Down()
 	s.Equal(!wasDown, s.detector.Unavailable(1, errPublish, s.now), "tripped")
+}
+
+func unavailableFor(rows int64) step {
+	return func(s *scenario) {
+		for i := range rows {
+			s.detector.Unavailable(i+1, errPublish, s.now)
+		}
+	}
 }
 
 func fails(seq int64, f Failure) step {

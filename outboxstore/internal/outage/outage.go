@@ -69,3 +69,11 @@ func Backoff(low, high time.Duration, steps int) time.Duration {
 	d = min(d, high)
 	return min(high, d-d/5+rand.N(d/5*2+1))
 }
+
+// clearIfFull limits a map whose entries are safe to forget. Entries accumulate when another
+// forwarder publishes their rows.
+func clearIfFull[K comparable, V any](m map[K]V, limit int) {
+	if len(m) >= limit {
+		clear(m)
+	}
+}

@@ -76,3 +76,19 @@ func TestBackoff(t *testing.T) {
 		require.Less(t, slices.Min(got), slices.Max(got), "%d steps have no jitter", steps)
 	}
 }
+
+func TestStateIsLimited(t *testing.T) {
+	now, b, th := time.Unix(1e9, 0), NewBreakers(testConfig), NewThrottle(testConfig)
+	th.topics["orders"] = &topicThrottle{first: gate{until: now.Add(time.Second)}}
+	for seq := range int64(maxRows + 1) {
+		th.Delay(order(maxRows+1+seq, 1), testWorkers, now)
+	}
+	for seq := range int64(maxRows + 1) {
+		row := Row{Seq: seq, Topic: fmt.Sprint(seq), Attempt: 1}
+		b.Open(row.Topic, now)
+		b.Defer(row, true, now)
+		th.Failed(row, now, now)
+	}
+	require.LessOrEqual(t, max(len(b.topics), len(th.topics)), maxTopics)
+	require.LessOrEqual(t, max(len(b.deferred), len(th.failed), len(th.untried)), maxRows)
+}

@@ -1,10 +1,6 @@
 package outage
 
-import (
-	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
-)
+import "time"
 
 // Throttle limits the publish calls for rows that are likely to fail with an unclassified error.
 // Such rows accumulate during a partial outage, in which only some topics or messages fail. If each
@@ -21,11 +17,11 @@ import (
 // A Throttle is not safe for concurrent use.
 type Throttle struct {
 	cfg       Config
-	successes int64                     // number of published rows
-	healthy   map[string]time.Time      // last success of each topic that has had no new failure since
-	failed    bounded.Map[int64, int64] // by Seq, the value of successes at a row's first unclassified error
-	untried   bounded.Map[int64, bool]  // by Seq, the rows that a first gate delayed; true if the row has a reservation
-	topics    bounded.Map[string, *topicThrottle]
+	successes int64                // number of published rows
+	healthy   map[string]time.Time // last success of each topic that has had no new failure since
+	failed    map[int64]int64      // by Seq, the value of successes at a row's first unclassified error
+	untried   map[int64]bool       // by Seq, the rows that a first gate delayed; true if the row has a reservation
+	topics    map[string]*topicThrottle
 	slot      time.Time // spreads the due times of delayed rows; see [Throttle.Delay]
 }
 
@@ -53,42 +49,43 @@ type Failure struct {
 
 // NewThrottle returns a throttle that delays no row.
 func NewThrottle(cfg Config) *Throttle {
-	th := &Throttle{cfg: cfg, healthy: map[string]time.Time{}}
-	th.failed.Limit, th.untried.Limit, th.topics.Limit = maxRows, maxRows, maxTopics
-	return th
+	return &Throttle{
+		cfg: cfg, healthy: map[string]time.Time{}, topics: map[string]*topicThrottle{},
+		failed: map[int64]int64{}, untried: map[int64]bool{},
+	}
 }
 
 // Published records that the row was published. If the row had failed before, the outage may be
 // over, so all throttling of its topic ends.
 func (th *Throttle) Published(row Row, now time.Time) {
 	if failed, _ := th.history(row); failed {
-		th.topics.Delete(row.Topic)
-	} else if t, found := th.topics.Get(row.Topic); found {
+		delete(th.topics, row.Topic)
+	} else if t, found := th.topics[row.Topic]; found {
 		t.first = gate{}
 		if t.failures > Probes {
 			t.mixed = now
 		}
 	}
-	th.failed.Delete(row.Seq)
-	th.untried.Delete(row.Seq)
+	delete(th.failed, row.Seq)
+	delete(th.untried, row.Seq)
 	th.successes++
-	if len(th.healthy) >= maxTopics {
-		clear(th.healthy)
-	}
+	clearIfFull(th.healthy, maxTopics)
 	th.healthy[row.Topic] = now
 }
 
 // Failed records an unclassified error of a publish call that began at started.
 func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
+	clearIfFull(th.failed, maxRows)
 	maxBackoff := th.cfg.MaxBackoff
-	t, found := th.topics.Get(row.Topic)
+	t, found := th.topics[row.Topic]
 	if !found || started.Sub(t.last)/3 > maxBackoff { // an earlier outage says nothing about this one
+		clearIfFull(th.topics, maxTopics)
 		t = &topicThrottle{}
-		th.topics.Set(row.Topic, t)
+		th.topics[row.Topic] = t
 	}
 	t.failures, t.last, t.cost = t.failures+1, now, now.Sub(started)
 
-	_, seen := th.failed.Get(row.Seq)
+	_, seen := th.failed[row.Seq]
 	failed, known := th.history(row)
 	if !known {
 		delete(th.healthy, row.Topic)
@@ -100,11 +97,11 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	case expected && !th.reserved(row):
 		t.first.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
 	}
-	th.untried.Delete(row.Seq)
+	delete(th.untried, row.Seq)
 	if known {
-		th.failed.Set(row.Seq, -1) // below any count of successes, so the row stays known
+		th.failed[row.Seq] = -1 // below any count of successes, so the row stays known
 	} else {
-		th.failed.Set(row.Seq, th.successes)
+		th.failed[row.Seq] = th.successes
 	}
 	return Failure{Expected: expected, First: !seen}
 }
@@ -112,7 +109,7 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 // Delay reports whether the row must be released without a publish call, and if so, its delay.
 // workers is the current limit of concurrent publish calls.
 func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
-	t, found := th.topics.Get(row.Topic)
+	t, found := th.topics[row.Topic]
 	if !found {
 		return 0, false
 	}
@@ -120,12 +117,13 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 	case failed && t.retry.closed(now):
 		delay = th.cfg.RetryDelay(row)
 	case !failed && t.first.closed(now) && !th.reserved(row):
+		clearIfFull(th.untried, maxRows)
 		// Schedule the untried rows one after another, spaced so that their publish calls occupy
 		// half of the workers. The schedule reaches at most MaxBackoff ahead, so that publishing
 		// resumes soon after the outage. A row that does not fit is delayed by MaxBackoff, and may
 		// then be delayed again.
 		delay = max(t.reservation.Sub(now), 0) + 2*t.cost/time.Duration(workers)
-		th.untried.Set(row.Seq, delay < th.cfg.MaxBackoff)
+		th.untried[row.Seq] = delay < th.cfg.MaxBackoff
 		if delay < th.cfg.MaxBackoff {
 			t.reservation = now.Add(delay)
 		} else {
@@ -146,19 +144,16 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 // with a counted rejection is always known. So is a row that the throttle has no record of but that
 // has had more than [stalledAfter] attempts, for example before a restart.
 func (th *Throttle) history(row Row) (failed, known bool) {
-	if at, ok := th.failed.Get(row.Seq); ok || row.Rejections > 0 {
+	if at, ok := th.failed[row.Seq]; ok || row.Rejections > 0 {
 		return true, row.Rejections > 0 || at < th.successes
 	}
-	_, untried := th.untried.Get(row.Seq)
+	_, untried := th.untried[row.Seq]
 	known = !untried && row.Attempt > stalledAfter
 	return known, known
 }
 
 // reserved reports whether the row was given a time at which it is tried regardless of the gates.
-func (th *Throttle) reserved(row Row) bool {
-	reserved, _ := th.untried.Get(row.Seq)
-	return reserved
-}
+func (th *Throttle) reserved(row Row) bool { return th.untried[row.Seq] }
 
 func (th *Throttle) anyHealthy(now time.Time) bool {
 	for topic, last := range th.healthy {
