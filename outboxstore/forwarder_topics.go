@@ -174,7 +174,7 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest) ([]Clai
 	if err != nil {
 		return nil, nil, err
 	}
-	opts := storage.ClaimOptions{Filter: state.filter}
+	opts := storage.Options{Filter: state.filter}
 	if f.subject.consumer == "" && p.cache.Load() == nil {
 		opts.Unpaused = p.adopt
 	}

@@ -96,12 +96,12 @@ func (s *session) flush(ctx context.Context) error {
 	todo := s.out
 	s.out = outcomes{}
 	s.mu.Unlock()
-	opts := storage.LeaseOptions{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
+	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
 	unclaiming := opts
 	unclaiming.Unclaim = true
 
 	var errs []error
-	write := func(op string, opts storage.LeaseOptions, leases []Lease, fn func(context.Context) (int, error), keep func()) {
+	write := func(op string, opts storage.Options, leases []Lease, fn func(context.Context) (int, error), keep func()) {
 		if len(leases) == 0 {
 			return
 		}
@@ -192,7 +192,7 @@ func (s *session) renew(ctx context.Context) error {
 		}
 	}
 	s.mu.Unlock()
-	_, err := s.f.source.Renew(storage.WithOptions(ctx, storage.LeaseOptions{Abort: s.abortWrites}), leases, s.f.cfg.Lease)
+	_, err := s.f.source.Renew(storage.WithOptions(ctx, storage.Options{Abort: s.abortWrites}), leases, s.f.cfg.Lease)
 	var lost *LeaseLostError
 	if err != nil && !errors.As(err, &lost) {
 		return err

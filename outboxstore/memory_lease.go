@@ -19,7 +19,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
 		return nil, err
 	}
-	ctx, opts := storage.TakeOptions[storage.ClaimOptions](ctx)
+	ctx, opts := storage.TakeOptions(ctx)
 	filter, err := opts.Topics(ctx, m)
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, er
 
 // Release ends leases without counting a rejection. See [Store.Release].
 func (m *Memory) Release(ctx context.Context, releases []Release) (int, error) {
-	_, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
+	_, opts := storage.TakeOptions(ctx)
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: r.Delay.Microseconds()}

@@ -93,7 +93,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	ctx, opts := storage.TakeOptions[storage.ClaimOptions](ctx)
+	ctx, opts := storage.TakeOptions(ctx)
 	filter, err := opts.Topics(ctx, s)
 	if err != nil {
 		return nil, err
@@ -214,7 +214,7 @@ func (r *ClaimRequest) filledBy(rows []Claimed) bool {
 type claim struct {
 	store *Store
 	room  ClaimRequest // the limits that remain
-	topic string       // see [storage.ClaimOptions]
+	topic string       // see [storage.Options]
 	scan  *cursor.Scan
 	pos   cursor.Position
 	rows  []Claimed

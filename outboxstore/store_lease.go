@@ -82,7 +82,7 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
-	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
+	ctx, opts := storage.TakeOptions(ctx)
 	statement := "complete"
 	if !keep {
 		statement = "remove"
@@ -102,7 +102,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
-	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
+	ctx, opts := storage.TakeOptions(ctx)
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(opts)}
@@ -113,7 +113,7 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 }
 
 // unusedClaims returns the number that a release subtracts from a row's attempts.
-func unusedClaims(opts storage.LeaseOptions) int {
+func unusedClaims(opts storage.Options) int {
 	if opts.Unclaim {
 		return 1
 	}
@@ -127,7 +127,7 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 	if lease < time.Millisecond {
 		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
-	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
+	ctx, opts := storage.TakeOptions(ctx)
 	list := plain(leases)
 	return s.change(ctx, opts, "renew", "renew", list, list, lease.Microseconds())
 }
@@ -136,7 +136,7 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 // reaches its Allowed number of rejections becomes dead. Any other row is retried after its Delay,
 // or after its lease expires if Hold is set. See [Store.Complete] for the handling of lost leases.
 func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int, err error) {
-	ctx, opts := storage.TakeOptions[storage.LeaseOptions](ctx)
+	ctx, opts := storage.TakeOptions(ctx)
 	list := rejected(rejections)
 	err = storage.RetryEscaped(func(text func(string) string) (err error) {
 		for i := range list {
@@ -165,7 +165,7 @@ func rejected(rejections []Rejection) []wireLease {
 // change runs a statement that completes, releases, renews or rejects the leased rows in list, and
 // returns the number of rows changed. sent is the statement's JSON argument: the same leases, in
 // the form that the statement expects.
-func (s *Store) change(ctx context.Context, opts storage.LeaseOptions, op, statement string, list []wireLease, sent any, more ...any) (int, error) {
+func (s *Store) change(ctx context.Context, opts storage.Options, op, statement string, list []wireLease, sent any, more ...any) (int, error) {
 	if err := s.Validate(); err != nil || len(list) == 0 {
 		return 0, err
 	}

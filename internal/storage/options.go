@@ -7,11 +7,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// ClaimOptions are the internal arguments of a store's Claim method. A row that they exclude still
-// blocks the later rows with its ordering key.
-type ClaimOptions struct {
-	// Filter selects the topics of an outbox.
+// Options are the internal arguments of one call to an outboxstore.Source. They travel in the context
+// because applications wrap that interface, so its methods cannot get more parameters. All methods
+// share the type, because a wrapper may call one method with the context of another.
+type Options struct {
+	// Filter selects the topics of an outbox. Claim leases only their rows, and Release rewinds only
+	// the cursors that overlap them.
 	Filter TopicFilter
+
+	// The following fields apply to Claim. A row that a claim excludes still blocks the later rows
+	// with its ordering key.
+
 	// FormerFilter is the filter of the forwarder's previous claim. It is nil unless a pause or resume
 	// has changed the filter since.
 	FormerFilter *TopicFilter
@@ -24,7 +30,24 @@ type ClaimOptions struct {
 	Topic string
 	// Limits restricts the rows of an in-memory inbox queue, by ordering key.
 	Limits map[string]ClaimLimit
+
+	// The following fields apply to Complete, Release, Renew and Reject.
+
+	// EndedKeys lists the ordering keys of the leases that end, so that filtered claims find the next
+	// rows of those keys without a search.
+	EndedKeys []string
+	// Unclaim makes Release undo the attempts that the claims have counted.
+	Unclaim bool
+	// Abort, if set, is canceled at the forwarder's shutdown deadline. It ends a write that ignores
+	// ordinary cancellation, so that an unresponsive database cannot block shutdown.
+	Abort context.Context
 }
+
+// ClaimOptions are the options of a claim.
+type ClaimOptions = Options
+
+// LeaseOptions are the options of a write to leased rows.
+type LeaseOptions = Options
 
 // ClaimLimit restricts the rows of an ordering key that may be leased.
 type ClaimLimit struct {
@@ -40,7 +63,7 @@ type PauseSource interface {
 }
 
 // Topics returns the topics that a claim on store may lease.
-func (o ClaimOptions) Topics(ctx context.Context, store PauseSource) (TopicFilter, error) {
+func (o Options) Topics(ctx context.Context, store PauseSource) (TopicFilter, error) {
 	if o.Unpaused == nil {
 		return o.Filter, nil
 	}
@@ -48,35 +71,17 @@ func (o ClaimOptions) Topics(ctx context.Context, store PauseSource) (TopicFilte
 	return o.Filter.And(unpaused), err
 }
 
-// LeaseOptions are the internal arguments of a store's Complete, Release, Renew and Reject methods.
-type LeaseOptions struct {
-	// Filter is the forwarder's configured filter. Release rewinds only the cursors that overlap it.
-	Filter TopicFilter
-	// EndedKeys lists the ordering keys of the leases that end, so that filtered claims find the next
-	// rows of those keys without a search.
-	EndedKeys []string
-	// Unclaim makes Release undo the attempts that the claims have counted.
-	Unclaim bool
-	// Abort, if set, is canceled at the forwarder's shutdown deadline. It ends a write that ignores
-	// ordinary cancellation, so that an unresponsive database cannot block shutdown.
-	Abort context.Context
-}
-
-// Options are the internal arguments of one call to an outboxstore.Source. They travel in the context
-// because applications wrap that interface, so its methods cannot get more parameters.
-type Options interface{ ClaimOptions | LeaseOptions }
-
 type optionsKey struct{}
 
 // WithOptions returns the context for one call. It replaces any options in ctx.
-func WithOptions[T Options](ctx context.Context, options T) context.Context {
+func WithOptions(ctx context.Context, options Options) context.Context {
 	return context.WithValue(ctx, optionsKey{}, options)
 }
 
 // TakeOptions returns the options in ctx, or the zero value, and a context without them. A store
 // calls it once, in the exported method, so that the options do not apply to nested calls.
-func TakeOptions[T Options](ctx context.Context) (context.Context, T) {
-	options, _ := ctx.Value(optionsKey{}).(T)
+func TakeOptions(ctx context.Context) (context.Context, Options) {
+	options, _ := ctx.Value(optionsKey{}).(Options)
 	return WithoutOptions(ctx), options
 }
 

@@ -7,16 +7,16 @@ import (
 )
 
 func TestOptionsApplyToOneCall(t *testing.T) {
-	call := WithOptions(t.Context(), LeaseOptions{Unclaim: true})
-	nested, options := TakeOptions[LeaseOptions](call)
+	call := WithOptions(t.Context(), Options{Unclaim: true})
+	nested, options := TakeOptions(call)
 	assert.True(t, options.Unclaim)
 
-	_, options = TakeOptions[LeaseOptions](call)
+	_, options = TakeOptions(call)
 	assert.True(t, options.Unclaim, "a wrapper can retry the call")
 
-	_, options = TakeOptions[LeaseOptions](nested)
+	_, options = TakeOptions(nested)
 	assert.Zero(t, options, "a nested call gets no options")
 
-	_, options = TakeOptions[LeaseOptions](WithOptions(call, ClaimOptions{Topic: "orders"}))
-	assert.Zero(t, options, "new options replace those of an enclosing call")
+	_, options = TakeOptions(WithOptions(call, Options{Topic: "orders"}))
+	assert.Equal(t, Options{Topic: "orders"}, options, "new options replace those of an enclosing call")
 }

@@ -1,0 +1,27 @@
+package outboxstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
+)
+
+func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
+	store, now := &Store{wake: newWake()}, time.Now()
+	orders, mail := storage.OnlyTopics("orders"), storage.OnlyTopics("mail")
+	for _, filter := range []storage.TopicFilter{orders, mail} {
+		scan := store.cursors.OfFilter(filter)
+		scan.Finish(scan.Next(now), cursor.FilterResult{Clock: now.UnixMicro()}, now)
+	}
+
+	// Release rewinds the cursors even without leases, so the store needs no database.
+	_, err := store.Release(storage.WithOptions(t.Context(), storage.Options{Filter: orders}), nil)
+	require.NoError(t, err)
+
+	require.True(t, store.cursors.OfFilter(orders).Next(now).Full, "the released topic")
+	require.False(t, store.cursors.OfFilter(mail).Next(now).Full, "an unrelated topic")
+}
