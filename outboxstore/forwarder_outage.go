@@ -25,9 +25,12 @@ func (it *item) outageRow() outage.Row {
 // deferLane releases the given rows without publishing them if the first row's topic is busy or
 // throttled. It reports whether it released them.
 func (s *session) deferLane(lane []*item) bool {
+	topic := lane[0].claimed.Envelope.Topic
+	wasBusy := s.f.breakers.MayDefer(topic)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !lane[0].isQueued() {
+	healthy := !wasBusy && !s.throttle.MayDelay(topic) // saves reading the clock for each message
+	if healthy || !lane[0].isQueued() {
 		return false
 	}
 	row, now := lane[0].outageRow(), time.Now()

@@ -268,10 +268,11 @@ func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	rows := cursorRows(claimed)
 	if c.pos.KeysFrom == cursor.NoKeyMark && keyed == "" {
-		c.scan.ScannedAllKeys(cursorRows(claimed), 0, time.Now())
+		c.scan.ScannedAllKeys(rows, 0, time.Now())
 	}
-	c.scan.SeenKeyless(cursorRows(claimed), keyed != "")
+	c.scan.SeenKeyless(rows, keyed != "")
 	return keyed == "", nil
 }
 
@@ -285,10 +286,11 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 	if c.store.work.Dialect().Name == dialect.SQLite.Name && !c.filled() {
 		stopped = "" // on SQLite, such a claim has scanned every key
 	}
+	rows := cursorRows(claimed)
 	if c.pos.KeysFrom == cursor.NoKeyMark && c.pos.AfterKey == "" && stopped == "" {
-		c.scan.ScannedAllKeys(cursorRows(claimed), oldest, time.Now())
+		c.scan.ScannedAllKeys(rows, oldest, time.Now())
 	}
-	c.scan.Seen(cursorRows(claimed), stopped)
+	c.scan.Seen(rows, stopped)
 	return stopped, nil
 }
 

@@ -27,9 +27,9 @@ func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter st
 	if !canFilter(s.sql) {
 		return nil, errDialectCannotFilter
 	}
-	scan, encoded := s.cursors.OfFilter(filter), encodeFilter(filter)
+	scan := s.cursors.OfFilter(filter)
 	for range cursor.MaxSegments {
-		c := &topicClaim{filter: encoded, pos: scan.Next(time.Now())}
+		c := &topicClaim{filter: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
 		err := s.ownPlain(ctx, func(ctx context.Context) error { return s.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			scan.Restart() // the claim has consumed queued keys

@@ -122,6 +122,16 @@ func TestFilterScan(t *testing.T) {
 	}.check(t)
 }
 
+func TestFilterIsEncodedOnce(t *testing.T) {
+	var set Set
+	calls := 0
+	encode := func(filter storage.TopicFilter) string { calls++; return fmt.Sprint(filter) }
+	for _, filter := range []storage.TopicFilter{orders, mail, orders, mail} {
+		require.Equal(t, fmt.Sprint(filter), set.OfFilter(filter).Encoded(encode))
+	}
+	require.Equal(t, 2, calls)
+}
+
 // scenario holds the cursors of one store, with a manual clock.
 type scenario struct {
 	*require.Assertions

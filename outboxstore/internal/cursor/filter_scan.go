@@ -32,7 +32,9 @@ const (
 //   - The rows of queued ordering keys. A key is queued when a search finds it, and when this
 //     process appends or finishes one of its rows.
 type FilterScan struct {
-	filter storage.TopicFilter
+	filter     storage.TopicFilter
+	encodeOnce sync.Once
+	encoded    string
 
 	mu       sync.Mutex
 	mark     int64     // due time at which the next claim resumes, in microseconds; 0 forces a full claim
@@ -83,6 +85,12 @@ func (p FilterPosition) Keys(found []string) []string {
 
 // Selects reports whether the filter selects topic.
 func (s *FilterScan) Selects(topic string) bool { return s.filter.Selects(topic) }
+
+// Encoded returns the filter as a statement's argument. Only the first call runs encode.
+func (s *FilterScan) Encoded(encode func(storage.TopicFilter) string) string {
+	s.encodeOnce.Do(func() { s.encoded = encode(s.filter) })
+	return s.encoded
+}
 
 // Next returns the parameters of the next claim, and removes its keys from the queue.
 func (s *FilterScan) Next(now time.Time) FilterPosition {

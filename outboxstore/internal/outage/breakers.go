@@ -77,6 +77,15 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 	return log
 }
 
+// MayDefer reports whether the topic has been busy since its last successful publish. If not,
+// [Breakers.IsOpen] is false at any time.
+func (b *Breakers) MayDefer(topic string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, found := b.topics[topic]
+	return found && t.trips > 0
+}
+
 // IsOpen reports whether the topic's rows must be deferred.
 func (b *Breakers) IsOpen(topic string, now time.Time) bool {
 	b.mu.Lock()

@@ -9,12 +9,14 @@ import (
 func TestBreakers(t *testing.T) {
 	const failed, untried = true, false
 	published := func(s *scenario) { s.breakers.Published(order(1, 1)) }
+	mayDefer := func(want bool) step { return func(s *scenario) { s.Equal(want, s.breakers.MayDefer("orders")) } }
 	stall := repeat(3, busy, defers(1, failed), defers(2, untried), expires)
 	rules{
 		"only the busy topic is deferred":           {busy, isOpen("orders", true), isOpen("mail", false), expires, isOpen("orders", false)},
 		"the backoff doubles up to MaxBackoff":      {busy, openFor(5), busy, openFor(10), busy, openFor(20), repeat(2, busy, openFor(30))},
 		"in-flight calls do not extend the backoff": {repeat(5, busy), openFor(5)},
 		"a success closes and resets the breaker":   {busy, expires, busy, published, isOpen("orders", false), busy, openFor(5)},
+		"a healthy topic needs no clock":            {mayDefer(false), busy, mayDefer(true), published, mayDefer(false)},
 		"a very large backlog raises the limit":     {repeat(6, busy, expires), repeat(60_000, defers(2, untried)), busy, openFor(60)},
 		"a busy topic is logged once a minute":      {logs(true), after(time.Minute), logs(false), after(time.Second), logs(true)},
 

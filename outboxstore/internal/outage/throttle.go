@@ -106,6 +106,10 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	return Failure{Expected: expected, First: !seen}
 }
 
+// MayDelay reports whether the topic has recorded failures. If not, [Throttle.Delay] delays none of
+// its rows.
+func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil }
+
 // Delay reports whether the row must be released without a publish call, and if so, its delay.
 // workers is the current limit of concurrent publish calls.
 func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {

@@ -9,6 +9,7 @@ func TestThrottle(t *testing.T) {
 	const quick = 40 * time.Millisecond
 	mail, rejected := Row{Seq: 1000, Topic: "mail", Attempt: 1}, Row{Seq: 1001, Topic: "orders", Attempt: 2, Rejections: 1}
 	unexplained, explained := Failure{First: true}, Failure{First: true, Expected: true}
+	mayDelay := func(want bool) step { return func(s *scenario) { s.Equal(want, s.throttle.MayDelay("orders")) } }
 	rules{
 		"failures without any success are unexplained":  {newRowsFail(30, quick), failsAs(order(1, 1), unexplained), failsAs(order(1, 2), Failure{}), passes(order(2, 1))},
 		"a later success explains a row's next failure": {failsAs(order(1, 1), unexplained), succeeds(mail), failsAs(order(1, 2), Failure{Expected: true})},
@@ -24,6 +25,7 @@ func TestThrottle(t *testing.T) {
 			repeat(9, callFails(rejected, quick)), passes(rejected), callFails(rejected, quick),
 			delayed(rejected, 2*time.Second), passes(order(1, 1)), passes(mail), after(2 * time.Second), passes(rejected),
 		},
+		"a healthy topic needs no clock":    {mayDelay(false), callFails(rejected, quick), mayDelay(true), succeeds(rejected), mayDelay(false)},
 		"occasional failures delay nothing": {repeat(20, callFails(rejected, quick), passes(rejected), after(2*time.Second))},
 		"slow failures close the gate for as long as they took": {
 			repeat(10, callFails(rejected, time.Second)), after(9 * time.Second), delayed(rejected, 2*time.Second), after(time.Second), passes(rejected),
