@@ -14,7 +14,7 @@ import (
 // the leased rows.
 
 func (c ForwarderConfig) outage() outage.Config {
-	return outage.Config{MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxBackoff: c.MaxPause, Poll: c.Poll}
+	return outage.Config{MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxBackoff: c.MaxPause, Poll: c.Poll, WriteLinger: writeLinger}
 }
 
 func (it *item) outageRow() outage.Row {

@@ -33,14 +33,10 @@ type breaker struct {
 	rows     roundRobin
 }
 
-const (
-	// stalledAfter is the number of consecutive busy probes after which a topic counts as stalled.
-	// From the next probe on, the forwarder tries the topic's untried rows before those that have
-	// failed. Doing so earlier would slow down a broker queue that is full but draining.
-	stalledAfter = 3
-	// stalledJitter is twice the time for which a forwarder buffers its releases.
-	stalledJitter = 100 * time.Millisecond
-)
+// stalledAfter is the number of consecutive busy probes after which a topic counts as stalled.
+// From the next probe on, the forwarder tries the topic's untried rows before those that have
+// failed. Doing so earlier would slow down a broker queue that is full but draining.
+const stalledAfter = 3
 
 // NewBreakers returns breakers that are all closed.
 func NewBreakers(cfg Config) *Breakers {
@@ -116,7 +112,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	case t.several && stalled, !t.several && row.Attempt > stalledAfter:
 		// Add jitter to vary which row is tried first after the backoff. Each forwarder knows only
 		// its own failed attempts, so with a fixed order, some row might never be tried.
-		wait += rand.N(stalledJitter)
+		wait += rand.N(2 * b.cfg.WriteLinger)
 	case t.several && failed:
 		wait += b.cfg.MinRetry
 	}

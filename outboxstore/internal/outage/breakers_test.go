@@ -84,7 +84,7 @@ func dueLater(seq int64, failed bool, want time.Duration) step {
 	}
 }
 
-// jitters expects the row's delay to vary by up to 100 ms.
+// jitters expects the row's delay to vary by up to twice WriteLinger.
 func jitters(row Row) step {
 	return func(s *scenario) {
 		var extra []time.Duration

@@ -9,7 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var testConfig = Config{MinRetry: 5 * time.Second, MaxRetry: 5 * time.Minute, MaxBackoff: 30 * time.Second, Poll: time.Second}
+var testConfig = Config{
+	MinRetry: 5 * time.Second, MaxRetry: 5 * time.Minute, MaxBackoff: 30 * time.Second, Poll: time.Second, WriteLinger: 50 * time.Millisecond,
+}
 
 // scenario is the policy of one forwarder, with a manual clock.
 type scenario struct {
