@@ -24,7 +24,7 @@ var (
 	// [ForwarderConfig.MaxRejections].
 	ErrRejected = errors.New("outboxstore: the message was rejected")
 	// ErrUnavailable indicates an outage: the broker is down or is blocking publishers. It does not
-	// count as a rejection. The forwarder pauses claiming and retries with backoff.
+	// count as a rejection. The forwarder stops claiming and retries after a backoff.
 	ErrUnavailable = errors.New("outboxstore: the broker is unavailable")
 	// ErrBusy indicates that one destination, such as a full queue, is temporarily not accepting
 	// messages while the broker is available. It does not count as a rejection. The forwarder
