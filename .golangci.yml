@@ -107,7 +107,6 @@ linters:
           files: ["**/inboxstore/**", "**/outboxstore/**", "!$test"]
           allow:
             - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/bounded
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components/delay

@@ -265,7 +265,7 @@ func (m *Memory) setDue(id identity, due time.Time) {
 	if row == nil || !row.unhandled() {
 		return
 	}
-	unused := storage.WithOptions(context.Background(), storage.LeaseOptions{Unclaim: true})
+	unused := storage.WithOptions(context.Background(), storage.Options{Unclaim: true})
 	_, _ = m.queues[id.consumer].Release(unused, []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
 	// The queue's copy has the metadata that Append added, such as the trace context.
 	if queued, err := m.queues[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {

@@ -40,7 +40,7 @@ func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest
 			limits[r.orderingKey] = storage.ClaimLimit{Seq: r.after, Due: r.due}
 		}
 	}
-	claimed, err := q.Memory.Claim(storage.WithOptions(ctx, storage.ClaimOptions{Limits: limits}), request)
+	claimed, err := q.Memory.Claim(storage.WithOptions(ctx, storage.Options{Limits: limits}), request)
 	q.store.noteClaims(q.consumer, claimed)
 	return claimed, err
 }

@@ -16,7 +16,7 @@ func Example() {
 	work := uow.NewMemory()               // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.NewMemory(work) // with a database: outboxstore.New(work)
 	err := work.Do(ctx, func(ctx context.Context) error {
-		// The application's writes go here, on the transaction that uow.Tx returns.
+		// The application's writes go here.
 		placed := message.NewMessageWithContext(ctx, "order-1", []byte(`{"cents":100}`))
 		return outbox.Publisher().Publish("orders_placed", placed)
 	})

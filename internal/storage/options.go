@@ -43,12 +43,6 @@ type Options struct {
 	Abort context.Context
 }
 
-// ClaimOptions are the options of a claim.
-type ClaimOptions = Options
-
-// LeaseOptions are the options of a write to leased rows.
-type LeaseOptions = Options
-
 // ClaimLimit restricts the rows of an ordering key that may be leased.
 type ClaimLimit struct {
 	// Seq is the highest row number.

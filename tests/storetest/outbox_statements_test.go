@@ -50,7 +50,7 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 				require.Len(t, claimed, n)
 				return claimed
 			}
-			selected, err := s.Claim(storage.WithOptions(ctx, storage.ClaimOptions{Filter: storage.OnlyTopics(hostile)}), outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute})
+			selected, err := s.Claim(storage.WithOptions(ctx, storage.Options{Filter: storage.OnlyTopics(hostile)}), outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute})
 			if strings.HasSuffix(d.name, "first release") {
 				require.ErrorContains(t, err, "custom SQL dialect")
 			} else {

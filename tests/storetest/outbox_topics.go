@@ -43,7 +43,7 @@ func (b *outboxBench) needsFilter(t *testing.T) {
 
 func (b *outboxBench) claimOnly(t *testing.T, filter storage.TopicFilter, limit int) []outboxstore.Claimed {
 	t.Helper()
-	claimed, err := b.Claim(storage.WithOptions(t.Context(), storage.ClaimOptions{Filter: filter}), request(limit))
+	claimed, err := b.Claim(storage.WithOptions(t.Context(), storage.Options{Filter: filter}), request(limit))
 	require.NoError(t, err)
 	return claimed
 }
@@ -94,7 +94,7 @@ func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 
 	short := request(10)
 	short.Lease = time.Millisecond
-	first, err := b.Claim(storage.WithOptions(t.Context(), storage.ClaimOptions{Filter: onlyA}), short)
+	first, err := b.Claim(storage.WithOptions(t.Context(), storage.Options{Filter: onlyA}), short)
 	require.NoError(t, err)
 	assert.Equal(t, []string{"1", "free"}, ids(first))
 	time.Sleep(10 * time.Millisecond) // the leases expire

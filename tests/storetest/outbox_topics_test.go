@@ -34,7 +34,7 @@ func TestC13_DialectWithoutFilter(t *testing.T) {
 }
 
 func claimExcept(t *testing.T, store *outboxstore.Store, topic string, limit int) (ids []string) {
-	ctx := storage.WithOptions(t.Context(), storage.ClaimOptions{Filter: storage.ExceptTopics(topic)})
+	ctx := storage.WithOptions(t.Context(), storage.Options{Filter: storage.ExceptTopics(topic)})
 	claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: limit, Lease: time.Hour})
 	require.NoError(t, err)
 	for _, row := range claimed {

@@ -99,5 +99,5 @@ func forwardFiltered(ctx context.Context, f *fixture, filter storage.TopicFilter
 	a.Topic, b.Topic, b.OrderingKey = idle.topic, idle.topic, f.id()
 	out := outboxstore.New(f.work) // a store waits between two searches for ordering keys
 	must(out.AppendOwn(ctx, a, b))
-	equal(2, must(out.Complete(ctx, claim(storage.WithOptions(ctx, storage.ClaimOptions{Filter: filter}), out, 2), false)))
+	equal(2, must(out.Complete(ctx, claim(storage.WithOptions(ctx, storage.Options{Filter: filter}), out, 2), false)))
 }

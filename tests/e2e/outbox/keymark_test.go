@@ -122,7 +122,7 @@ func (q *keyedQueue) finish(condition string) {
 
 // pass claims and finishes rows, and returns their message IDs.
 func (q *keyedQueue) pass() (ids []string) {
-	claimed, err := q.Claim(storage.WithOptions(q.t.Context(), storage.ClaimOptions{Filter: q.filter}), outboxstore.ClaimRequest{Owner: "test", Limit: 50, Lease: time.Minute})
+	claimed, err := q.Claim(storage.WithOptions(q.t.Context(), storage.Options{Filter: q.filter}), outboxstore.ClaimRequest{Owner: "test", Limit: 50, Lease: time.Minute})
 	require.NoError(q.t, err)
 	for _, c := range claimed {
 		ids = append(ids, c.Envelope.Message.UUID)

@@ -212,7 +212,7 @@ func (m *model) claim(t *rapid.T) {
 }
 
 func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, whole bool, filter modelFilter) []outboxstore.Lease {
-	ctx := storage.WithOptions(context.Background(), storage.ClaimOptions{Filter: filter.filter})
+	ctx := storage.WithOptions(context.Background(), storage.Options{Filter: filter.filter})
 	claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: limit, PerKey: min(perKey, limit), Lease: time.Hour})
 	require.NoError(t, err)
 

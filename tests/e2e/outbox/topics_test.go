@@ -41,7 +41,7 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 				`{"patterns": [{"name": "topic", "prefix": false, "selects": true}]}`)
 			require.Less(t, plan.Rows, 100.0, "a claim between searches reads the backlog: %v", plan.By)
 
-			store, ctx := fixture.NewOutbox(db), storage.WithOptions(t.Context(), storage.ClaimOptions{Filter: storage.OnlyTopics("topic")})
+			store, ctx := fixture.NewOutbox(db), storage.WithOptions(t.Context(), storage.Options{Filter: storage.OnlyTopics("topic")})
 			claim := func() (time.Duration, []outboxstore.Claimed) {
 				start := time.Now()
 				claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: 200, Lease: time.Hour})
@@ -113,7 +113,7 @@ func TestC13_KeysInALatin1Database(t *testing.T) {
 		store := outboxstore.New(c.driver.Open(t, dsn, 2).Work)
 		_, err := store.AppendOwn(t.Context(), fixture.Entry(c.key, 0))
 		require.NoError(t, err)
-		ctx := storage.WithOptions(t.Context(), storage.ClaimOptions{Filter: storage.OnlyTopics("topic")})
+		ctx := storage.WithOptions(t.Context(), storage.Options{Filter: storage.OnlyTopics("topic")})
 		claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Hour})
 		require.NoError(t, err, c.key)
 		require.Len(t, claimed, 1, c.key)

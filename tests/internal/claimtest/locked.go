@@ -31,6 +31,6 @@ func LockedRows(t *testing.T, out *outboxstore.Store) {
 		}))
 	}
 	besideLocked(t.Context(), row{id: "keyed", topic: "orders", key: "a"}, row{id: "b", key: "b"}, row{id: "c", key: "c"}, row{id: "d", key: "d"})
-	besideLocked(storage.WithOptions(t.Context(), storage.ClaimOptions{Filter: storage.ExceptTopics("paused")}),
+	besideLocked(storage.WithOptions(t.Context(), storage.Options{Filter: storage.ExceptTopics("paused")}),
 		row{id: "filtered", topic: "mail", age: time.Hour}, row{id: "x"}, row{id: "y"}, row{id: "z"})
 }
