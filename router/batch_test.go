@@ -108,17 +108,7 @@ func TestA14_BatchHandlerFaults(t *testing.T) {
 type sizing struct{ message.Subscriber }
 
 func (s sizing) WithBatches(maxMessages int) message.Subscriber {
-	return twoBatches{s, 2 * maxMessages}
-}
-
-type twoBatches struct {
-	message.Subscriber
-	n int
-}
-
-func (s twoBatches) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	_ = make(chan struct{}, s.n)
-	return s.Subscriber.Subscribe(ctx, topic)
+	return fake.BeforeSubscribe(s, func(context.Context) { _ = make(chan struct{}, 2*maxMessages) })
 }
 
 // around is a wrapper of an application's, which has all methods of the subscriber inside and one of its own.

@@ -101,20 +101,13 @@ func TestD5_StoppedHandlerIsAddedAnew(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// over is a subscriber whose subscriptions have ended.
-type over struct{ message.Subscriber }
-
-func (over) Subscribe(context.Context, string) (<-chan *message.Message, error) {
-	none := make(chan *message.Message)
-	close(none)
-	return none, nil
-}
-
 // D5: a subscription that ends by itself, while the others go on, is not passed over in silence.
 func TestD5_SubscriptionThatEndsByItself(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
-	b.AddConsumerHandler("second", "in", over{b.subscriber()}, nothing)
+	ended := make(fake.ManualSubscription)
+	close(ended)
+	b.AddConsumerHandler("second", "in", fake.Wrap(b.subscriber(), ended.Subscribe), nothing)
 	stopped := b.start(t, t.Context())
 	require.Eventually(t, func() bool { return b.log.Has("error", "Subscription has ended by itself", "consumer=second") }, wait, time.Millisecond)
 	require.NoError(t, b.Close())
@@ -151,23 +144,13 @@ func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 	require.Len(t, closed, 1)
 }
 
-// retaining retains the context of its last subscription.
-type retaining struct {
-	message.Subscriber
-	ctx context.Context
-}
-
-func (r *retaining) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	r.ctx = ctx
-	return r.Subscriber.Subscribe(ctx, topic)
-}
-
 // The context of a subscription can outlive it, for example in a stopped timer of the Go runtime.
 func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
-	subscriber, handled := &retaining{Subscriber: b.subscriber()}, make(chan bool, 1)
+	var retained context.Context
+	subscriber, handled := fake.BeforeSubscribe(b.subscriber(), func(ctx context.Context) { retained = ctx }), make(chan bool, 1)
 	held := func() weak.Pointer[[1000]byte] {
 		var tenant [1000]byte
 		h := b.AddConsumerHandler("tenant", "in", subscriber, func(*message.Message) error { tenant[0]++; handled <- true; return nil })
@@ -179,7 +162,7 @@ func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 		return weak.Make(&tenant)
 	}()
 	require.Eventually(t, func() bool { runtime.GC(); return held.Value() == nil }, wait, time.Millisecond)
-	require.Error(t, subscriber.ctx.Err())
+	require.Error(t, retained.Err())
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }

@@ -77,7 +77,8 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 	for _, named := range []bool{true, false} {
 		t.Run(fmt.Sprint("named ", named), func(t *testing.T) {
 			b := newBench(t)
-			p, runs := &partition{ids: []string{"", "after"}, bare: true}, newRuns("after", nil)
+			p, runs := fake.NewPartition("", "after"), newRuns("after", nil)
+			p.NoPayload = true
 			cfg := router.SubscriberConfig{}
 			if named {
 				cfg.MessageID = func(msg *message.Message) string { return "offset of " + msg.UUID }

@@ -55,17 +55,6 @@ type connectedSubscriber struct {
 
 func (s connectedSubscriber) IsConnected() bool { return s.connected() }
 
-// gatedSubscriber subscribes once its gate is closed.
-type gatedSubscriber struct {
-	message.Subscriber
-	gate chan struct{}
-}
-
-func (s gatedSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	<-s.gate
-	return s.Subscriber.Subscribe(ctx, topic)
-}
-
 func appendToOutbox(t *testing.T, b *bench, n int) {
 	for i := range n {
 		_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "out", Message: message.NewMessage(fmt.Sprint("m", i), nil)})
@@ -79,7 +68,8 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBench(t)
 				gate, finish := make(chan struct{}), make(chan struct{})
-				b.AddConsumerHandler("billing", "orders", gatedSubscriber{b.broker, gate}, func(*message.Message) error { <-finish; return nil })
+				gated := fake.BeforeSubscribe(b.broker, func(context.Context) { <-gate })
+				b.AddConsumerHandler("billing", "orders", gated, func(*message.Message) error { <-finish; return nil })
 				notReady := func(cause string) {
 					t.Helper()
 					synctest.Wait()

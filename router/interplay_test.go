@@ -128,26 +128,13 @@ func TestA12_MiddlewareThatCopiesTheMessage(t *testing.T) {
 	}
 }
 
-// opened is a subscriber that hands on what is in the messages, as a decorator that unpacks envelopes does.
-type opened struct{ message.Subscriber }
-
-func (o opened) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	in, err := o.Subscriber.Subscribe(ctx, topic)
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		for msg := range in {
-			out <- msg.Copy()
-			msg.Ack()
-		}
-	}()
-	return out, err
-}
-
 // A12: so does a decorator's message.
 func TestA12_DecoratorThatDropsTheContext(t *testing.T) {
 	b := newBench(t)
-	b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) { return opened{s}, nil })
+	b.AddSubscriberDecorators(fake.Relay(func(msg *message.Message, out chan<- *message.Message) {
+		out <- msg.Copy() // like a decorator that unpacks envelopes
+		msg.Ack()
+	}))
 	b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")

@@ -75,19 +75,14 @@ func (b *partitioned) deliver(ctx context.Context, ids []string, out chan<- *mes
 		msg := message.NewMessageWithContext(ctx, ids[0], []byte("{}"))
 		msg.Metadata.Set("name", "event") // for cqrs
 		maps.Copy(msg.Metadata, b.metadata)
-		select {
-		case out <- msg:
-		case <-ctx.Done():
+		switch acked, err := fake.Deliver(ctx, out, msg); {
+		case err != nil:
 			return
-		}
-		select {
-		case <-msg.Acked():
+		case acked:
 			b.acks.Add(1)
 			ids = ids[1:]
-		case <-msg.Nacked():
+		default:
 			b.nacks.Add(1)
-		case <-ctx.Done():
-			return
 		}
 	}
 }

@@ -19,55 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// partition is a subscriber that hands on one message after the other, and a nacked one again before any other.
-type partition struct {
-	ids  []string
-	bare bool // the messages have no payload
-	mu   sync.Mutex
-	all  []*message.Message // every delivery
-}
-
-func (p *partition) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		for _, id := range p.ids {
-			for acked := false; !acked; {
-				msg := message.NewMessage(id, []byte("{}"))
-				if p.bare {
-					msg.Payload = nil
-				}
-				msg.SetContext(ctx)
-				p.mu.Lock()
-				p.all = append(p.all, msg)
-				p.mu.Unlock()
-				select {
-				case out <- msg:
-				case <-ctx.Done():
-					return
-				}
-				select {
-				case <-msg.Acked():
-					acked = true
-				case <-msg.Nacked():
-				case <-ctx.Done():
-					return
-				}
-			}
-		}
-		<-ctx.Done()
-	}()
-	return out, nil
-}
-
-func (*partition) Close() error { return nil }
-
-func (p *partition) deliveries() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.all)
-}
-
 // runs records what a handler got, and fails the first deliveries of some messages.
 type runs struct {
 	mu    sync.Mutex
@@ -166,14 +117,14 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 	for _, aside := range []router.Switch{router.Auto, router.Off} {
 		t.Run(aside.String(), func(t *testing.T) {
 			b := newBench(t, pauses(20*time.Millisecond, time.Millisecond, 300*time.Millisecond), func(c *router.Config) { c.Retry.Aside = aside })
-			p, runs := &partition{ids: []string{"a", "b", "c"}}, newRuns("c", map[string]int{"a": 3})
+			p, runs := fake.NewPartition("a", "b", "c"), newRuns("c", map[string]int{"a": 3})
 			b.AddConsumerHandler("h", "in", p, runs.handle)
 			stopped := b.start(t, t.Context())
 			receive(t, runs.done)
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())
 			assert.Equal(t, []string{"a", "a", "a", "a", "b", "c"}, runs.got())
-			assert.Equal(t, 3, p.deliveries(), "tried again without another delivery, which the broker might count")
+			assert.Equal(t, 3, p.Deliveries(), "tried again without another delivery, which the broker might count")
 		})
 	}
 }
@@ -181,14 +132,14 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 // B6: told so, the message waits in the inbox there too.
 func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 	b := newBench(t, manyPauses, func(c *router.Config) { c.Retry.Aside = router.On })
-	p, runs := &partition{ids: []string{"a", "b", "c"}}, newRuns("a", map[string]int{"a": 3})
+	p, runs := fake.NewPartition("a", "b", "c"), newRuns("a", map[string]int{"a": 3})
 	runs.after = []string{"b", "c"}
 	b.AddConsumerHandler("h", "in", p, runs.handle)
 	stopped := b.start(t, t.Context())
 	receive(t, runs.done)
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
-	assert.Equal(t, 3, p.deliveries(), "each was acknowledged at once")
+	assert.Equal(t, 3, p.Deliveries(), "each was acknowledged at once")
 }
 
 // B6: a message that is held in its place lets others pass as soon as it turns out that they wait for it.
@@ -274,7 +225,7 @@ func (a *awayInbox) Behind(ctx context.Context, p inbox.Postponed) (kept, waits 
 // B6: with an ordering key only the later messages of that key wait for the failed one.
 func TestB6_OrderingKeyWaitsForItsFailedMessage(t *testing.T) {
 	b := newBench(t, manyPauses)
-	p := &partition{ids: []string{"x0", "x1", "y0", "x2", "y1"}}
+	p := fake.NewPartition("x0", "x1", "y0", "x2", "y1")
 	runs := newRuns("x2", map[string]int{"x0": 1})
 	runs.after = []string{"y1"}
 	b.AddConsumerHandler("h", "in", router.Configure(p, router.SubscriberConfig{

@@ -178,20 +178,19 @@ func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 	})
 }
 
-// decoding has a marshaler that removes angle brackets.
-type decoding struct{ fake.Subscriber }
-
-func (d decoding) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	transport.OfferDecoder(ctx, func(body []byte, _ string) (*message.Message, error) {
-		return message.NewMessage("id", []byte(strings.Trim(string(body), "<>"))), nil
+// decoding gives source a marshaler that removes angle brackets.
+func decoding(source fake.Subscriber) message.Subscriber {
+	return fake.BeforeSubscribe(source, func(ctx context.Context) {
+		transport.OfferDecoder(ctx, func(body []byte, _ string) (*message.Message, error) {
+			return message.NewMessage("id", []byte(strings.Trim(string(body), "<>"))), nil
+		})
 	})
-	return d.Subscriber.Subscribe(ctx, topic)
 }
 
 func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	db, store, tables := strictTables(t)
 	b, source, handled := newBench(t, strict(), tables), make(fake.Subscriber), make(chan string, 10)
-	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.start(t, t.Context())
 	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
 	deadLetters(t, db, 1)
@@ -204,37 +203,15 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
 }
 
-// copiedDeliveries is a decorator that passes on copies of the messages.
-type copiedDeliveries struct{ message.Subscriber }
-
-func (c copiedDeliveries) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	in, err := c.Subscriber.Subscribe(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		for msg := range in {
-			copied := msg.Copy()
-			copied.SetContext(msg.Context())
-			out <- copied
-			select {
-			case <-copied.Acked():
-				msg.Ack()
-			case <-copied.Nacked():
-				msg.Nack()
-			}
-		}
-	}()
-	return out, nil
-}
-
 func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	db, store, tables := strictTables(t)
 	b, source, handled := newBench(t, strict(), tables), make(fake.Subscriber), make(chan string, 10)
-	b.AddConsumerHandler("billing", "a", decoding{source}, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
-	b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) { return copiedDeliveries{s}, nil })
+	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+	b.AddSubscriberDecorators(fake.Split(func(msg *message.Message) []*message.Message {
+		copied := msg.Copy()
+		copied.SetContext(msg.Context())
+		return []*message.Message{copied}
+	}))
 	b.start(t, t.Context())
 	source <- message.NewMessage("id", []byte("1"))
 	require.Equal(t, "1", receive(t, handled))

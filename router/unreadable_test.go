@@ -12,29 +12,17 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// illegible yields one message that its marshaler cannot read.
-type illegible struct{}
-
-func (illegible) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		msg := message.NewMessage("m", []byte("?"))
-		msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}))
-		select {
-		case out <- msg:
-		case <-ctx.Done():
-		}
-		<-ctx.Done()
-	}()
-	return out, nil
+// subscribeUnreadable delivers one message that the subscriber's marshaler cannot read.
+func subscribeUnreadable(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	msg := message.NewMessage("m", []byte("?"))
+	msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}))
+	return fake.Prefetched(msg).Subscribe(ctx, topic)
 }
-
-func (illegible) Close() error { return nil }
 
 // A11: who reads the dead-letter topic can read what it gets, also from a broker in the process that keeps contexts.
 func TestA11_UnreadableMessageAsDeadLetter(t *testing.T) {
@@ -45,7 +33,7 @@ func TestA11_UnreadableMessageAsDeadLetter(t *testing.T) {
 	}, nil)
 	require.NoError(t, err)
 	read := make(chan string, 1)
-	r.AddConsumerHandler("h", "t", illegible{}, func(*message.Message) error { return errors.New("never called") })
+	r.AddConsumerHandler("h", "t", fake.SubscriberFunc(subscribeUnreadable), func(*message.Message) error { return errors.New("never called") })
 	r.AddConsumerHandler("reader", "letters", letters, func(msg *message.Message) error {
 		read <- msg.UUID + string(msg.Payload)
 		return nil

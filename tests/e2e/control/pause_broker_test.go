@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -62,19 +63,14 @@ func (b *pauseBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.
 func (b *pauseBroker) deliver(ctx context.Context, id string, out chan<- *message.Message) {
 	for {
 		msg := message.NewMessageWithContext(ctx, id, []byte(id))
-		select {
-		case out <- msg:
-		case <-ctx.Done():
+		switch acked, err := fake.Deliver(ctx, out, msg); {
+		case err != nil:
 			return
-		}
-		select {
-		case <-msg.Acked():
+		case acked:
 			b.acks.Add(1)
 			return
-		case <-msg.Nacked():
+		default:
 			b.nacks.Add(1)
-		case <-ctx.Done():
-			return
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -54,14 +55,6 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 	})
 }
 
-// renameSlowSubscriber takes a second to subscribe.
-type renameSlowSubscriber struct{ message.Subscriber }
-
-func (s renameSlowSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	time.Sleep(time.Second)
-	return s.Subscriber.Subscribe(ctx, topic)
-}
-
 // A handler on a GoChannel receives messages while the other handlers are still subscribing.
 func TestF1_AddingServiceKeepsAPauseDuringStartup(t *testing.T) {
 	for _, enabled := range []router.Switch{router.On, router.Off} {
@@ -73,7 +66,8 @@ func TestF1_AddingServiceKeepsAPauseDuringStartup(t *testing.T) {
 			startPauseRouterWith(t, router.Config{Inbox: s.inbox, Service: "shop", EnableInbox: enabled}, func(r *router.Router) {
 				r.AddConsumerHandler("billing", "orders", channel, runs.handle)
 				for _, name := range pauseIDs(10) { // Watermill starts the handlers in random order
-					r.AddConsumerHandler(name, name, renameSlowSubscriber{channel}, runs.handle)
+					slow := fake.BeforeSubscribe(channel, func(context.Context) { time.Sleep(time.Second) })
+					r.AddConsumerHandler(name, name, slow, runs.handle)
 				}
 			})
 			time.Sleep(time.Minute)

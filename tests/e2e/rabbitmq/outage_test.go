@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -63,49 +64,6 @@ func (c *carrier) ship(ctx context.Context) error {
 	}
 	return nil
 }
-
-// partition hands on one message after the other, and a nacked one again before any other, as Watermill's Kafka subscriber does.
-type partition chan string
-
-func (p partition) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		for {
-			select {
-			case id := <-p:
-				if !deliver(ctx, out, id) {
-					return
-				}
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return out, nil
-}
-
-// deliver hands on a message until it is acked, and reports whether it was.
-func deliver(ctx context.Context, out chan<- *message.Message, id string) bool {
-	for {
-		msg := message.NewMessage(id, []byte("{}"))
-		msg.SetContext(ctx)
-		select {
-		case out <- msg:
-		case <-ctx.Done():
-			return false
-		}
-		select {
-		case <-msg.Acked():
-			return true
-		case <-msg.Nacked():
-		case <-ctx.Done():
-			return false
-		}
-	}
-}
-
-func (partition) Close() error { return nil }
 
 // B6: a service that the handlers call is away, in every mode and from every kind of transport. Messages that do not need it are
 // handled meanwhile; the others are handled once it is back, each once and none dead, and it gets one call for each.
@@ -189,8 +147,8 @@ func (o *outageOf) open(t *testing.T, store *inboxstore.Store) (message.Subscrib
 			assert.NoError(t, err)
 		}
 	}
-	p := make(partition)
-	return p, func(id string) { p <- id }
+	p := fake.NewPartition()
+	return p, p.Send
 }
 
 // needsCarrier tells one half of the messages from the other.

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -52,7 +53,7 @@ func decodeOrDrop(m *message.Message) []*message.Message {
 
 func TestB12_RetryThatADecoratorDropsIsDead(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		a.decorators = append(a.decorators, splitBy(decodeOrDrop))
+		a.decorators = append(a.decorators, fake.Split(decodeOrDrop))
 		a.fail(a.startPlain("orders", "orders", a.chain()...), withPayload("a", "#order"))
 		a.retry()
 		require.Empty(t, a.finish())

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -20,42 +21,9 @@ func split(m *message.Message) (parts []*message.Message) {
 	return parts
 }
 
-// splitBy returns a subscriber decorator that replaces each message with its parts.
-func splitBy(parts func(*message.Message) []*message.Message) message.SubscriberDecorator {
-	return func(s message.Subscriber) (message.Subscriber, error) { return splitter{s, parts}, nil }
-}
-
-type splitter struct {
-	message.Subscriber
-	parts func(*message.Message) []*message.Message
-}
-
-func (s splitter) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	in, err := s.Subscriber.Subscribe(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	out := make(chan *message.Message)
-	go func() {
-		defer close(out)
-		for m := range in {
-			for _, part := range s.parts(m) {
-				out <- part
-				select {
-				case <-part.Acked():
-				case <-part.Nacked():
-					m.Nack()
-				}
-			}
-			m.Ack()
-		}
-	}()
-	return out, nil
-}
-
 func TestB12_PartsFromADecoratorAreRetriedSeparately(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.decorators = append(a.decorators, splitBy(split))
+		a.decorators = append(a.decorators, fake.Split(split))
 		a.fail(a.start(), withPayload("bundle", "a b c"))
 		require.EqualValues(t, 3, a.stored().Waiting)
 		a.retry()

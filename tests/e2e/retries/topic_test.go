@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -61,15 +62,15 @@ func TestB12_HandlerThatChangesTopicLeavesItsRetries(t *testing.T) {
 	})
 }
 
-type prefixed struct{ message.Subscriber }
-
-func (p prefixed) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	return p.Subscriber.Subscribe(ctx, "prod."+topic)
+func prefixTopics(s message.Subscriber) (message.Subscriber, error) {
+	return fake.Wrap(s, func(ctx context.Context, topic string) (<-chan *message.Message, error) {
+		return s.Subscribe(ctx, "prod."+topic)
+	}), nil
 }
 
 func TestB12_DecoratorThatRenamesTheTopicKeepsRetries(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.decorators = append(a.decorators, func(s message.Subscriber) (message.Subscriber, error) { return prefixed{s}, nil })
+		a.decorators = append(a.decorators, prefixTopics)
 		r, b := a.newRouter(), newBroker(t)
 		r.Router.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler) // as cqrs processors do
 		a.run(r.Run, r.Running())
