@@ -25,6 +25,30 @@ func (m *Memory) openQueue(consumer string) outboxstore.Source {
 // Claim leases due messages, except those that are blocked by an earlier message with the same
 // ordering key in the retry queue.
 func (q memoryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	claimed, err := q.claim(ctx, request)
+	for _, c := range claimed {
+		q.awaitInboxRow(ctx, c.Envelope.Message.UUID)
+	}
+	return claimed, err
+}
+
+// awaitInboxRow waits until a claimed message's inbox row is visible. A commit reveals the queue's row first.
+func (q memoryQueue) awaitInboxRow(ctx context.Context, id string) {
+	q.store.mu.Lock()
+	row := q.store.rowOf(inbox.Key{Consumer: q.consumer, MessageID: id})
+	if row == nil || row.owner == nil || row.accepted == nil {
+		q.store.mu.Unlock()
+		return
+	}
+	ended := row.ended
+	q.store.mu.Unlock()
+	select {
+	case <-ended:
+	case <-ctx.Done():
+	}
+}
+
+func (q memoryQueue) claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	q.store.mu.Lock()
 	defer q.store.mu.Unlock()
 	if q.store.isChanging(q.consumer) {
