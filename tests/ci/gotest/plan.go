@@ -36,8 +36,8 @@ var (
 // slowFirst lists the packages that start first, so that no core is idle at the end.
 var slowFirst = []string{
 	"tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "console",
-	"tests/compat", "outboxstore", "router", "tests/e2e/control", "tests/e2e/retries", "tests/e2e/lifecycle", "uow/wmsqlv4", "tests/e2e/invisible",
 	"tests/e2e/inbox", "tests/e2e/outbox", "tests/e2e/postgres", "tests/e2e/rabbitmq", "tests/e2e/cli",
+	"tests/compat", "outboxstore", "router", "tests/e2e/control", "tests/e2e/retries", "tests/e2e/lifecycle", "uow/wmsqlv4", "tests/e2e/invisible",
 	"tests/e2e/faults", "tests/docs", "migrate", "middleware",
 }
 
