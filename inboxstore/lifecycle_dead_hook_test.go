@@ -44,3 +44,16 @@ func TestBuryIgnoresOptionsOfOtherMethods(t *testing.T) {
 		require.Equal(t, id, dead.Message.UUID)
 	}
 }
+
+func TestRowsOfOneMessageShareTheHookBehindAWrapper(t *testing.T) {
+	store := NewMemory(uow.NewMemory())
+	var hooks []string
+	hook := func(_ context.Context, dead inbox.Dead) error { hooks = append(hooks, dead.MessageID); return nil }
+	for _, prefix := range []string{"eu/", "us/"} {
+		for _, row := range []string{"1#a", "1#b"} {
+			ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{Hook: hook, MessageID: "1", FormerID: row})
+			require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: prefix + row}))
+		}
+	}
+	require.Equal(t, []string{"eu/1#a", "us/1#a"}, hooks)
+}

@@ -12,7 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
-// This file compares a delivery from a broker with the retrying or dead row that has its ID.
+// This file compares a delivery from a broker with the retrying or dead row that has its ID, and
+// finds the other rows of a message.
 
 func (r *record) copy() ident.Copy {
 	return ident.Copy{Origin: r.origin, Key: r.key, Message: r.message, Failed: r.attempts > 0 || r.lastError.Valid || r.state == recordDead, KeepPayloads: r.keepPayloads}

@@ -40,7 +40,7 @@ type Details struct {
 	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
 	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
 	MovedFrom string
-	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
+	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. FormerID is then
 	// the ID of the row. A hook that has committed under FormerID does not run again either.
 	MessageID, FormerID string
 	// Uncounted makes Postpone leave the failure count and the history unchanged.
