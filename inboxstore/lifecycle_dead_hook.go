@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"maps"
 	"runtime/debug"
 	"slices"
-	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -30,12 +30,11 @@ type deadHook struct {
 }
 
 func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
-	key := failed.confirmedKey() // an estimated key could suppress the hook of another message
-	key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
-	if opts.MessageID != "" { // FormerID is the row's ID, to which a wrapper of the store may have added a prefix
-		key.MessageID = strings.Replace(key.MessageID, opts.FormerID, opts.MessageID, 1)
-		opts.FormerID = d.MessageID
+	key := failed.confirmedKey()   // an estimated key could suppress the hook of another message
+	if opts.RowID != d.MessageID { // a wrapper has changed the ID, so the other IDs could belong to another message
+		opts.MessageID, opts.FormerID = "", ""
 	}
+	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(opts.MessageID, key.MessageID)
 	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key}
 	if opts.FormerID != "" {
 		h.formerIDs = []string{opts.FormerID}

@@ -45,15 +45,13 @@ func TestBuryIgnoresOptionsOfOtherMethods(t *testing.T) {
 	}
 }
 
-func TestRowsOfOneMessageShareTheHookBehindAWrapper(t *testing.T) {
+func TestOtherIDsOfAHookApplyOnlyToTheirRow(t *testing.T) {
 	store := NewMemory(uow.NewMemory())
 	var hooks []string
 	hook := func(_ context.Context, dead inbox.Dead) error { hooks = append(hooks, dead.MessageID); return nil }
-	for _, prefix := range []string{"eu/", "us/"} {
-		for _, row := range []string{"1#a", "1#b"} {
-			ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{Hook: hook, MessageID: "1", FormerID: row})
-			require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: prefix + row}))
-		}
+	for _, c := range []struct{ passed, stored string }{{"1#a", "1#a"}, {"1#b", "1#b"}, {"1#a", "eu/1#a"}, {"1#a", "us/1#a"}} {
+		ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{Hook: hook, MessageID: "1", FormerID: c.passed, RowID: c.passed})
+		require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: c.stored}))
 	}
-	require.Equal(t, []string{"eu/1#a", "us/1#a"}, hooks)
+	require.Equal(t, []string{"1#a", "eu/1#a", "us/1#a"}, hooks)
 }

@@ -40,9 +40,10 @@ type Details struct {
 	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
 	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
 	MovedFrom string
-	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. FormerID is then
+	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
 	// the ID of the row. A hook that has committed under FormerID does not run again either.
-	MessageID, FormerID string
+	// Both apply only if Bury receives a message with RowID.
+	MessageID, FormerID, RowID string
 	// Uncounted makes Postpone leave the failure count and the history unchanged.
 	Uncounted bool
 	// Hook is the dead hook that Bury runs. NoHook is set if it runs none; see [Details.DeadHook].

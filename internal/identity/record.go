@@ -209,10 +209,10 @@ func (r Record) Message() inbox.Key {
 // ForDeadHook returns r with the details by which the store deduplicates the dead hook.
 func (r Record) ForDeadHook() Record {
 	r = r.Distinct()
-	r.Details.MessageID = "" // Bury then uses its argument, which a wrapper of the store may have changed
+	r.Details.RowID, r.Details.MessageID = r.Key.MessageID, r.Message().MessageID
 	switch delivered := r.Delivery.Entry().Key.MessageID; {
-	case r.Message().MessageID != r.Key.MessageID:
-		r.Details.MessageID, r.Details.FormerID = r.Message().MessageID, r.Key.MessageID
+	case r.Details.MessageID != r.Key.MessageID:
+		r.Details.FormerID = r.Key.MessageID
 	case r.Details.InnerID == r.Key.MessageID: // release f43aed7 stored every changed ID with a digest
 		r.Details.FormerID = qualify(delivered, r.Key.MessageID)
 	}
