@@ -1,6 +1,7 @@
 package outboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"go.opentelemetry.io/otel/metric"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -33,6 +35,9 @@ type Memory struct {
 	seq   int64
 	rows  map[int64]*memoryRow
 	taken map[identity]*memoryRow
+	// firstAppends holds the first Append call of each open transaction. A commit ends the calls in
+	// reverse order, so claims wait for that call to preserve the order of the rows.
+	firstAppends map[uow.Conn]*memoryTx
 }
 
 type memoryRow struct {
@@ -52,6 +57,7 @@ type memoryRow struct {
 	errorErased bool        // lastError was not empty before the row was erased
 	lock        *memoryLock // set while a Cancel or Reschedule of the row is uncommitted
 
+	held   bool          // the row cannot be claimed yet; see Memory.firstAppends
 	staged uow.Conn      // the open transaction that inserted or locked the row, or nil
 	ended  chan struct{} // closed when that transaction ends
 }
@@ -60,7 +66,7 @@ type memoryRow struct {
 func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 	m := &Memory{
 		work: work, limits: defaultLimits, wake: newWake(),
-		rows: map[int64]*memoryRow{}, taken: map[identity]*memoryRow{},
+		rows: map[int64]*memoryRow{}, taken: map[identity]*memoryRow{}, firstAppends: map[uow.Conn]*memoryTx{},
 	}
 	for _, opt := range opts {
 		opt(&m.limits)
@@ -153,6 +159,10 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	b := newBatch(envelopes, true)
 	place := map[int]int64{}
 	m.mu.Lock()
+	if introspect.Comparable(conn) { // a custom driver's Conn may be unusable as a key
+		fresh.first = cmp.Or(m.firstAppends[conn], fresh)
+		m.firstAppends[conn] = fresh.first
+	}
 	for _, i := range b.firsts {
 		m.seq++
 		place[i] = m.seq
@@ -176,6 +186,8 @@ type memoryTx struct {
 	conn  uow.Conn
 	at    time.Time
 	rows  []*memoryRow
+	first *memoryTx    // the transaction's first call
+	held  []*memoryRow // in the first call, the rows of all calls
 	ended chan struct{}
 }
 
@@ -232,6 +244,9 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 	}
 	m.rows[seq] = row
 	fresh.rows = append(fresh.rows, row)
+	if first := fresh.first; first != nil && m.firstAppends[fresh.conn] == first {
+		row.held, first.held = true, append(first.held, row)
+	}
 	b.results[i] = Result{Outcome: Enqueued, Envelope: e, Seq: seq}
 	return nil
 }
@@ -245,9 +260,15 @@ func (m *Memory) end(tx *memoryTx, committed bool) {
 			m.remove(row)
 		}
 	}
+	for _, row := range tx.held {
+		row.held = false
+	}
+	if tx.first == tx {
+		delete(m.firstAppends, tx.conn)
+	}
 	m.mu.Unlock()
 	close(tx.ended)
-	if committed && len(tx.rows) > 0 {
+	if committed && len(tx.rows) > 0 || len(tx.held) > len(tx.rows) {
 		m.wake.signal()
 	}
 }

@@ -50,7 +50,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
 	claimable := func(row *memoryRow) bool {
 		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
-		if !free || row.staged != nil || row.lock != nil {
+		if !free || row.staged != nil || row.held || row.lock != nil {
 			return false
 		}
 		limit, limited := limits[row.envelope.OrderingKey]
