@@ -22,7 +22,8 @@ import (
 
 // probeTests lists the tests that run the probes of package introspect on real types, by package.
 var probeTests = map[string][]string{
-	".": {"TestA16_HandlerWithoutJoinerKeepsEveryWrite", "TestA27_PublisherWithAnotherTopologyFailsStartup"},
+	"./inbox":  {"TestA16_HandlerWithoutJoinerKeepsEveryWrite"},
+	"./outbox": {"TestA27_PublisherWithAnotherTopologyFailsStartup"},
 	"./brokers": {
 		"TestUnsafePublishersCauseWarnings", "TestUnsafeSubscribersCauseWarnings",
 		"TestDocumentedSetupsStartUnderStrict", "TestB12_KafkaRetryKeepsTheContextValues",
