@@ -152,6 +152,14 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 // findLane returns the ID of the first unfinished message that p must wait for, or "". It changes the
 // ordering key of p if the topic's keys are merged. The usual case takes one round trip.
 func (s *Store) findLane(ctx context.Context, p *inbox.Postponed, details delivery.Details) (head string, err error) {
+	if details.RecordKeys.Record != "" && s.has("topic_head") {
+		own := p.OrderingKey
+		head, err = s.findRecordLane(ctx, p, details.RecordKeys)
+		if lane := details.Queueing.Lane; lane != nil && err == nil {
+			*lane = delivery.Lane{Empty: head == "", Merged: p.OrderingKey != own && own == details.RecordKeys.Record}
+		}
+		return head, err
+	}
 	queue, topic, merge := rowformat.RetryQueue(p.Key.Consumer), storedTopic(p.Topic), false
 	if details.TopicKey != "" && s.has("topic_head") && s.has("merge_keys") {
 		err = s.peekRow(ctx, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &head, &merge)
@@ -170,6 +178,23 @@ func (s *Store) findLane(ctx context.Context, p *inbox.Postponed, details delive
 	}
 	if lane := details.Queueing.Lane; lane != nil && err == nil {
 		*lane = delivery.Lane{Empty: head == "", Merged: merge}
+	}
+	return head, err
+}
+
+// findRecordLane is findLane for a message whose ordering key is one of keys.
+func (s *Store) findRecordLane(ctx context.Context, p *inbox.Postponed, keys delivery.RecordKeys) (head string, err error) {
+	// use gives p the key, and reports whether the retry queue has the other key.
+	use := func(key, other string) (hasOther bool) {
+		p.OrderingKey = key
+		err = s.peekRow(ctx, "topic_head", []any{rowformat.RetryQueue(p.Key.Consumer), key, storedTopic(p.Topic), other}, &head, &hasOther)
+		return hasOther && err == nil
+	}
+	if p.OrderingKey == keys.Record && !use(keys.Record, keys.Partition) {
+		return head, err
+	}
+	if use(keys.Partition, keys.Record) {
+		use(keys.Record, keys.Partition)
 	}
 	return head, err
 }

@@ -2,6 +2,7 @@ package inboxstore
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -121,9 +122,24 @@ func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) {
 			r.orderingKey = details.TopicKey
 		}
 	}
+	if keys := details.RecordKeys; keys.Record != "" {
+		if m.hasRetry(*p, keys.Record) {
+			p.OrderingKey = keys.Record
+		} else if m.hasRetry(*p, keys.Partition) {
+			merge, p.OrderingKey = p.OrderingKey != keys.Partition, keys.Partition
+		}
+	}
 	if lane := details.Queueing.Lane; lane != nil {
 		*lane = delivery.Lane{Empty: m.head(*p) == "", Merged: merge}
 	}
+}
+
+// hasRetry reports whether the retry queue has a message of p's topic with the ordering key. The
+// caller holds the lock.
+func (m *Memory) hasRetry(p inbox.Postponed, orderingKey string) bool {
+	return slices.ContainsFunc(m.retriesOf(p.Key.Consumer), func(r *memoryRetry) bool {
+		return r.orderingKey == orderingKey && r.topic == storedTopic(p.Topic)
+	})
 }
 
 // leaveBacklog is like [Store.leaveBacklog]. The caller holds the lock.

@@ -196,7 +196,7 @@ func (e *executor) setOrderingKey() {
 	d, details := e.record.Delivery, &e.record.Details
 	details.OrderingKey = e.policy.OrderingKey
 	if backlog := d.Hold.Backlog; details.OrderingKey != "" {
-		details.TopicKey = d.Hold.TopicKey
+		details.TopicKey, details.RecordKeys = d.Hold.TopicKey, d.Hold.RecordKeys
 	} else if backlog.Ordered() && d.Stored == nil {
 		if e.paused || d.Rescue {
 			backlog.SetPending(true)
@@ -298,6 +298,9 @@ func (e *executor) forceQueue(r identity.Record) (kept bool, err error) {
 // safe, because the message is already stored.
 func (e *executor) delayAck() {
 	const minPoll, maxPoll = 5 * time.Millisecond, 250 * time.Millisecond
+	if stall := delivery.ReceiptIn(e.ctx).Stall; e.blocked != nil && stall != nil && !stall() {
+		return // one waiting message is enough
+	}
 	end := e.began.Add(e.record.Delivery.Hold.AckDelay)
 	for poll := minPoll; e.blocked != nil && time.Now().Before(end); poll = min(2*poll, maxPoll) {
 		if !timeutil.Sleep(e.ctx, min(poll, time.Until(end)), e.policy.Ending, e.policy.Crowded) || !e.isBlocked(end) {

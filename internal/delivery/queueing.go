@@ -29,7 +29,16 @@ type Hold struct {
 	TopicKey string
 	// Backlog is set instead of Key if messages arrive one at a time but may overtake a failed message.
 	Backlog *Backlog
+	// RecordKeys is set for a record that has a key, unless the application chooses the ordering keys.
+	// If Key is empty, the record's key is the message's ordering key.
+	RecordKeys RecordKeys
 }
+
+// RecordKeys are the two ordering keys under which a record of a partitioned topic can be stored. The
+// choice depends on the subscriber, which can change in a rolling deployment. The inbox store's Behind
+// method therefore keeps all stored messages of one record key together: under Record while the retry
+// queue has that key, and otherwise under Partition while the retry queue has that key.
+type RecordKeys struct{ Record, Partition string }
 
 // Queueing holds options for the inbox store's Behind method, which stores a message behind an
 // earlier, unprocessed message with the same ordering key. A store that ignores these options still
@@ -123,6 +132,6 @@ func (b *Backlog) SetPending(pending bool) { b.drained.Store(!pending) }
 type Lane struct {
 	// Empty is set if there are none.
 	Empty bool
-	// Merged is set if the message got [Details.TopicKey] instead of its ordering key.
+	// Merged is set if the message got [Details.TopicKey] or [RecordKeys.Partition] instead of its ordering key.
 	Merged bool
 }

@@ -17,6 +17,13 @@ type Receipt struct {
 	OrderingKey string
 	// GivenBack is set to true before a nack that must requeue the message. It may be nil.
 	GivenBack *atomic.Bool
+	// MayRepeat is set if the message may have been acked before, and the broker cannot tell.
+	MayRepeat bool
+	// Nacked is set if this process has delivered the message before.
+	Nacked bool
+	// Stall, if set, stops the message's partition until the message is acked or nacked, and frees its
+	// in-flight slot. It returns false, and does nothing, if another message has stalled the partition.
+	Stall func() bool
 }
 
 type receiptKey struct{}

@@ -21,6 +21,8 @@ type Details struct {
 	// TopicKey, if set, makes Behind keep the order of messages that were stored with other ordering
 	// settings. If TopicKey is in use besides the application's keys, all these messages get TopicKey.
 	TopicKey string
+	// RecordKeys is set instead of TopicKey for a record of a partitioned topic.
+	RecordKeys RecordKeys
 	// Grace is a period that starts at the message's first failure. If the failure being recorded
 	// falls within it, the message's attempt count is not incremented.
 	Grace time.Duration
