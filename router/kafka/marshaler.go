@@ -1,0 +1,52 @@
+package kafka
+
+import (
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// UUIDHeaderKey is the record header that holds a message's ID.
+const UUIDHeaderKey = "_watermill_message_uuid"
+
+// Marshaler encodes a message as a record. It must be safe for concurrent use.
+type Marshaler interface {
+	Marshal(topic string, msg *message.Message) (*kgo.Record, error)
+}
+
+// Unmarshaler decodes a record. It must be safe for concurrent use.
+type Unmarshaler interface {
+	Unmarshal(*kgo.Record) (*message.Message, error)
+}
+
+// DefaultMarshaler uses the format of watermill-kafka's DefaultMarshaler: the payload is the record's
+// value, and the ID and each metadata entry are headers. A nil payload is a tombstone.
+type DefaultMarshaler struct{}
+
+// Marshal returns a record without a key.
+func (DefaultMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Record, error) {
+	if msg.Metadata[UUIDHeaderKey] != "" {
+		return nil, fmt.Errorf("kafka: the metadata key %s is reserved for the message ID; remove it", UUIDHeaderKey)
+	}
+	headers := append(make([]kgo.RecordHeader, 0, len(msg.Metadata)+1), kgo.RecordHeader{Key: UUIDHeaderKey, Value: []byte(msg.UUID)})
+	for key, value := range msg.Metadata {
+		if key != UUIDHeaderKey {
+			headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
+		}
+	}
+	return &kgo.Record{Topic: topic, Value: msg.Payload, Headers: headers}, nil
+}
+
+// Unmarshal never fails. If a header occurs several times, its last value is used.
+func (DefaultMarshaler) Unmarshal(r *kgo.Record) (*message.Message, error) {
+	msg := message.NewMessage("", r.Value)
+	for _, h := range r.Headers {
+		if h.Key == UUIDHeaderKey {
+			msg.UUID = string(h.Value)
+		} else {
+			msg.Metadata[h.Key] = string(h.Value)
+		}
+	}
+	return msg, nil
+}
