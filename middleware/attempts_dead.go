@@ -38,11 +38,13 @@ type DeadHook func(ctx context.Context, dead inbox.Dead) error
 // markInvalidDead stores a message as dead because it cannot be decoded, or its ID or idempotency
 // key is invalid. Retrying such a message cannot succeed.
 func (e *executor) markInvalidDead(r identity.Record, cause error) (err error) {
-	if r.Delivery.Stored == nil && delivery.UnreadableIn(e.ctx) != nil {
-		// An undecodable message has no known ID. Clear the key, so that an ID is generated below.
-		r.Key, r.Details.UUID = inbox.Key{Consumer: r.Key.Consumer}, ""
+	unreadable := delivery.UnreadableIn(e.ctx)
+	undecoded := r.Delivery.Stored == nil && unreadable != nil
+	if undecoded {
+		// An undecodable message has no known ID. Replace the key, from which an ID is generated below.
+		r.Key, r.Details.UUID = inbox.Key{Consumer: r.Key.Consumer, MessageID: unreadable.Position}, ""
 	}
-	if !identity.ValidID(r.Key.MessageID) {
+	if undecoded || !identity.ValidID(r.Key.MessageID) {
 		if !unusable(cause) {
 			cause = errors.Join(cause, r.Key.Validate())
 		}

@@ -61,7 +61,7 @@ type SubscriberConfig struct {
 	// without an inbox. It cannot be combined with [Leased] mode, Joiner, Retry.CountBeforeStart or
 	// a batch handler.
 	//
-	// Sharing needs several messages in flight. A subscriber of package rabbitmq raises its default
+	// Sharing needs several messages in flight. A subscriber of package rabbitmq or kafka raises its default
 	// in-flight limit to match. Other subscribers need [Parallel].
 	//
 	// Defaults to 1, which gives each message a separate transaction.
@@ -91,12 +91,12 @@ type SubscriberConfig struct {
 	//
 	// A subscriber of package rabbitmq delivers different keys concurrently and each key in queue
 	// order, if the queue has only one active consumer. It reads the key before subscriber wrappers,
-	// decorators and middlewares run. Any other subscriber must itself deliver messages with the
-	// same key one at a time.
+	// decorators and middlewares run. So does a subscriber of package kafka. Any other subscriber must
+	// itself deliver messages with the same key one at a time.
 	//
 	// A failed message with a key is stored in the retry queue, and later messages with that key
 	// are queued behind it. Messages with other keys continue. This costs one lookup per message.
-	// By default messages have no ordering key.
+	// Defaults to the record's key with package kafka. Other messages have no ordering key by default.
 	OrderingKey func(*message.Message) string
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for this subscriber.
 	// Both default to [Auto], which uses the router's setting.
@@ -147,11 +147,11 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 }
 
 // Parallel lets a handler process n messages concurrently under one consumer name. Message order is
-// not preserved, except by [SubscriberConfig.OrderingKey] with package rabbitmq. n must be at least
+// not preserved, except by [SubscriberConfig.OrderingKey] with packages rabbitmq and kafka. n must be at least
 // 1. Parallel can be used inside or outside [Configure]. Messages from the inbox tables, such as
 // delayed retries, count toward n unless Config.Accepted.Workers is set.
 //
-// A subscriber of package rabbitmq subscribes once, with n messages in flight. Other subscribers
+// A subscriber of those packages subscribes once, with n messages in flight. Other subscribers
 // subscribe n times, and those subscriptions must compete for the topic's messages:
 //
 //   - With watermill-amqp, leave Consume.Qos.PrefetchCount at 1, or messages queue up in one

@@ -64,7 +64,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	spec.delivers = h.servedConsumer()
 	spec.adaptRequeuer()
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
-	h.plan.byKey = h.keyOrders.Load() == 1 // several subscriptions compete for the messages
+	h.plan.byKey = spec.records || h.keyOrders.Load() == 1 // several subscriptions to a queue compete for its messages
 	h.resolved.Store(true)
 	p := &h.plan
 	if p.inbox && p.formerName != "" && r.store.names != nil {
@@ -100,7 +100,8 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 // seen to deliver messages concurrently.
 func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	p, policy := &h.plan, h.plan.brokerPolicy
-	if key, stored := h.storedKey(msg); stored {
+	key, stored := h.storedKey(msg)
+	if stored {
 		policy = p.storedPolicy
 		if p.acceptedBackoff != nil && inboxstore.WasAccepted(msg.Context(), key) {
 			policy.Pauses = p.acceptedBackoff
@@ -109,6 +110,12 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 		policy.OrderingKey = keyOf(msg, p.spec.cfg.OrderingKey)
 		h.warnOfChangedKey(msg, policy.OrderingKey)
 		policy.Aside = policy.Aside || p.storesKeyed && policy.OrderingKey != ""
+	}
+	if !stored && p.usesRecordKeys() {
+		hold := &delivery.In(msg.Context()).Hold
+		if policy.OrderingKey = hold.RecordKeys.Record; hold.Unacked {
+			policy.Aside, policy.Crowded = false, nil
+		}
 	}
 	if p.onBackoff == failHoldUntilConcurrent {
 		policy.Crowded, policy.Aside = h.concurrent, policy.Aside || isClosed(h.concurrent)

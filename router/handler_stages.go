@@ -317,6 +317,9 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 		if !h.plan.inbox && h.plan.onFailure != failTopic {
 			unread.Reject()
 			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
+			if h.plan.transport.Records {
+				remedy = "the handler has no inbox or dead-letter topic, so the message is retried and blocks its key"
+			}
 		}
 		return nil, delivery.UnreadableError{Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy)}
 	}

@@ -63,7 +63,7 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 // startsOvertaking reports whether a default lets later messages overtake a failed message, although
 // the subscriber delivers one message at a time.
 func (p *plan) startsOvertaking() bool {
-	return p.onFailure == failStore && p.transport.InFlight == 1 && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
+	return p.onFailure == failStore && p.transport.InFlight == 1 && !p.byKey && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
 }
 
 // unusedDecorator returns a publisher decorator that wraps the handler's publisher, but not

@@ -28,6 +28,7 @@ type handlerSpec struct {
 	parallelErr  error
 	delivers     string // the consumer of an inbox subscriber, known after Subscribe
 	inFlight     inFlightSetting
+	records      bool // the subscriber has called transport.OfferRecordOrder
 }
 
 // execution is the mode in which a handler runs.
@@ -174,6 +175,8 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 		return failStore, "Retry.Aside is on"
 	case p.retry.Aside == Off:
 		return failHold, "Retry.Aside is off"
+	case p.transport.Records && p.spec.cfg.Ordered != On:
+		return failStore, "the subscriber orders by key"
 	case p.ordering == transport.Ordered:
 		return failHold, "the subscriber is ordered"
 	case p.ordering == transport.Unknown && p.nackDiscards() && p.transport.Requeue == nil:
@@ -182,6 +185,16 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 		return failStore, "the subscriber is unordered"
 	}
 	return failHoldUntilConcurrent, "the ordering is unknown; set SubscriberConfig.Ordered"
+}
+
+// ordersPartitions reports whether the application wants a failed record to block its whole partition.
+func (c SubscriberConfig) ordersPartitions(router Retry) bool {
+	return c.OrderingKey == nil && (c.Ordered == On || c.retry(router).Aside == Off)
+}
+
+// usesRecordKeys reports whether a record's key is its message's ordering key in the inbox.
+func (p *plan) usesRecordKeys() bool {
+	return p.transport.Records && p.spec.cfg.OrderingKey == nil && p.ordering == transport.Ordered && p.onBackoff == failStore
 }
 
 // overridesBroker reports whether the handler has an inbox and explicitly asks for delayed retries

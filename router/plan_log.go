@@ -39,7 +39,12 @@ func (p *plan) logFields() watermill.LogFields {
 	if p.isolation != 0 {
 		fields["isolation"] = p.isolation.String()
 	}
-	if p.byKey {
+	switch {
+	case p.transport.Records && p.spec.cfg.OrderingKey != nil:
+		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey"
+	case p.transport.Records && p.ordering == transport.Ordered && !p.spec.cfg.ordersPartitions(p.retry):
+		fields["ordering"], fields["ordering_reason"] = "by_key", "the record's key"
+	case p.byKey && !p.transport.Records:
 		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
 	}
 	if len(policy.Pauses) > 0 {
@@ -101,7 +106,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	}
 
 	add(spec.cfg.Batch > 1 && !p.inbox, logBatchWithoutInbox, nil)
-	add(p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize || p.transport.Partitioned && p.batchSize > 1,
+	add(p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize || p.onePerPartition() && p.batchSize > 1,
 		logFewInFlight, p.inFlightAdvice())
 	add(p.inbox && !p.outbox && spec.publishTopic != "" && !spec.hasPublisher && !cfg.AcceptOutputLoss,
 		logTopicWithoutOutbox, nil)
@@ -130,15 +135,19 @@ func (p *plan) doubtsOrdering() bool {
 	return !p.byKey && p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 }
 
+func (p *plan) onePerPartition() bool {
+	return p.transport.Partitioned || p.transport.Records && p.spec.cfg.ordersPartitions(p.retry)
+}
+
 func (p *plan) inFlightAdvice() watermill.LogFields {
 	enough, setting := 4*p.batchSize, "SubscriberConfig.Batch"
 	if p.mode == execBatch {
 		enough, setting = 2*p.batchSize, "BatchConfig.MaxMessages"
 	}
-	if p.transport.Partitioned {
+	if p.onePerPartition() {
 		return watermill.LogFields{
 			"setting": setting, "messages": p.batchSize, "in_flight": "one per partition",
-			"remedy": "Add partitions for more throughput, and leave BatchConfig.Wait at 0. On Kafka, router.Parallel only adds members to the consumer group.",
+			"remedy": "Add partitions for more throughput, and leave BatchConfig.Wait at 0. On Kafka, router.Parallel only adds members to the consumer group. If only keys need an order, use package router/kafka, and leave Ordered and Retry.Aside unset.",
 		}
 	}
 	remedy := fmt.Sprintf("Raise the in-flight limit with router.Parallel(subscriber, %d), unless ordering matters.", min(enough, maxSubscriptions))

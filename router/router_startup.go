@@ -148,7 +148,11 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 }
 
 func (s handlerSpec) inspect() transport.Traits {
-	return transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
+	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
+	if s.records {
+		traits.OrderRecords()
+	}
+	return traits
 }
 
 // Tests replace these variables with changed types.

@@ -16,8 +16,14 @@ import (
 
 // hold returns the settings with which the retry queue keeps the order of messages from the broker.
 func (s *subscription) hold(msg *message.Message) delivery.Hold {
+	if s.plan.transport.Records {
+		return s.recordHold(msg)
+	}
 	p, hold := &s.plan, s.orderedHold(msg)
 	if _, partitioned := p.transport.Partition(msg.Context()); partitioned {
+		if hold.Key != "" && p.spec.cfg.OrderingKey == nil {
+			hold.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
+		}
 		return hold
 	}
 	hold.TopicKey = p.topicKey(hold)
@@ -25,6 +31,37 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 		hold.AckDelay, hold.Backlog = p.ackDelay(), s.pausedBacklog(msg)
 	}
 	return hold
+}
+
+// recordHold is hold for a subscriber that has called [transport.OfferRecordOrder].
+func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
+	p, record := &s.plan, introspect.RecordIn(msg.Context())
+	byPartition := p.onBackoff == failHold && p.spec.cfg.OrderingKey == nil
+	if !byPartition && !p.usesRecordKeys() {
+		return hold
+	}
+	// A stored message could fail without a wrapper's values, and could be overtaken without its key.
+	if hold.Unacked = record == nil || !p.transport.PlainContext && introspect.HasOwnValues(msg.Context(), s.ctx); hold.Unacked {
+		s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
+	}
+	if record == nil {
+		return hold
+	}
+	if hold.RecordKeys, hold.AckDelay = s.recordKeys(record), p.holdLimit(); byPartition {
+		hold.Key = partitionKey(p.spec.topic, record.Partition)
+	}
+	return hold
+}
+
+func (s *subscription) recordKeys(r *introspect.Record) (none delivery.RecordKeys) {
+	if len(r.Key) == 0 {
+		return none
+	}
+	return delivery.RecordKeys{Record: storableKey(string(r.Key)), Partition: partitionKey(s.plan.spec.topic, r.Partition)}
+}
+
+func partitionKey(topic string, partition int32) string {
+	return storableKey(rowformat.ImplicitOrderingKey("topic " + topic + ", partition " + strconv.Itoa(int(partition))))
 }
 
 // topicKey returns [delivery.Hold.TopicKey]. An ordered subscription with OrderingKey has none, because
@@ -41,7 +78,7 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 	if !s.resolved.Load() || !s.plan.receivesStored {
 		return plan
 	}
-	if !s.plan.transport.Partitioned {
+	if t := &s.plan.transport; !t.Partitioned && !t.Records {
 		plan.TopicKey = s.plan.topicKey(s.orderedHold(message.NewMessageWithContext(s.ctx, "", nil)))
 	}
 	plan.StartsLate = s.concurrencyLimit() > 0
@@ -78,10 +115,10 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	if p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent || p.spec.cfg.Joiner != nil {
 		return delivery.Hold{}
 	}
-	scope := "topic " + p.spec.topic
+	key := storableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
 	partition, partitioned := p.transport.Partition(msg.Context())
 	if partitioned {
-		scope += ", partition " + strconv.Itoa(int(partition))
+		key = partitionKey(p.spec.topic, partition)
 	} else if p.transport.Concurrent || !p.transport.Flat && !rescues {
 		return delivery.Hold{} // a key for the topic could block unrelated messages
 	}
@@ -98,7 +135,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 		}
 	}
 	return delivery.Hold{
-		Key:      storableKey(rowformat.ImplicitOrderingKey(scope)),
+		Key:      key,
 		AckDelay: p.ackDelay(),
 		Unacked:  unacked,
 	}
@@ -124,6 +161,20 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 	s.keyOrders.Add(1)
 	orderingKey := s.request.spec.cfg.OrderingKey // the plan is not resolved yet
 	return func(msg *message.Message) string { return keyOf(msg, orderingKey) }
+}
+
+// offerRecordOrder implements [transport.Handshake.OnRecordOrder].
+func (s *subscription) offerRecordOrder() transport.KeyFunc {
+	if s.request.done.Load() {
+		return nil
+	}
+	spec := &s.request.spec
+	if spec.records = true; spec.cfg.ordersPartitions(s.router.cfg.Retry) {
+		return func(msg *message.Message) string {
+			return strconv.Itoa(int(introspect.RecordIn(msg.Context()).Partition))
+		}
+	}
+	return s.offerKeyOrder()
 }
 
 // warnOfChangedKey logs once if key differs from the key by which the subscriber has ordered msg.

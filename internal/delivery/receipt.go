@@ -43,6 +43,7 @@ func ReceiptIn(ctx context.Context) Receipt {
 type Unreadable struct {
 	Err      error
 	Original string // data besides the payload that is needed to decode the message
+	Position string // identifies the message across redeliveries; empty if the broker cannot
 	rejected atomic.Bool
 }
 

@@ -17,7 +17,10 @@ import (
 func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Record {
 	d, v, consumer := r.Delivery, r.resolver, r.Key.Consumer
 	r.Details.IDs = v.changes.ids(consumer)
-	if d.Stored != nil || delivery.UnreadableIn(ctx) != nil {
+	if d.Stored != nil {
+		return r
+	}
+	if r.Details.KafkaValues = introspect.SaveKafkaValues(ctx); delivery.UnreadableIn(ctx) != nil {
 		return r
 	}
 	entry := d.Entry().Key
@@ -27,7 +30,6 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 	r.Details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
 	r.Details.AddedMetadata = d.TransportMetadata(entered.Metadata)
-	r.Details.KafkaValues = introspect.SaveKafkaValues(ctx)
 	provisional := !r.Details.KeyConfirmed && !r.Ambiguous() && r.Details.InnerID == ""
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected

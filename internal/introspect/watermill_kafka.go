@@ -3,6 +3,7 @@ package introspect
 import (
 	"context"
 	"iter"
+	"maps"
 	"net/url"
 	"reflect"
 	"strconv"
@@ -47,11 +48,78 @@ func Partition(ctx context.Context) (partition int32, found bool) {
 	return partition, found
 }
 
-// SaveKafkaValues encodes the partition, offset, timestamp and key that watermill-kafka has put in
+// Record describes the record of a partitioned log from which a message was decoded.
+type Record struct {
+	Partition int32
+	Offset    int64
+	Timestamp time.Time
+	Key       []byte
+}
+
+// values returns the fields under the numbers of kafkaTypes.
+func (r *Record) values() map[int64]any {
+	return map[int64]any{1: r.Partition, 2: r.Offset, 3: r.Timestamp, 4: r.Key}
+}
+
+func (r *Record) set(value any) {
+	switch v := value.(type) {
+	case int32:
+		r.Partition = v
+	case int64:
+		r.Offset = v
+	case time.Time:
+		r.Timestamp = v
+	case []byte:
+		r.Key = v
+	}
+}
+
+type recordKey struct{}
+
+// WithRecord returns a context that carries r. watermill-kafka's functions can read it too, because
+// a service that replaces its subscriber may still derive message IDs from them.
+func WithRecord(ctx context.Context, r Record) context.Context { return &recordContext{ctx, r} }
+
+type recordContext struct {
+	context.Context
+	record Record
+}
+
+func (c *recordContext) Value(key any) any {
+	if key == (recordKey{}) {
+		return &c.record
+	}
+	if k := reflect.ValueOf(key); k.CanInt() && isKafkaKey(key) {
+		return c.record.values()[k.Int()]
+	}
+	return c.Context.Value(key)
+}
+
+// RecordIn returns the record from [WithRecord] or [WithKafkaValues], or nil.
+func RecordIn(ctx context.Context) *Record {
+	r, _ := ctx.Value(recordKey{}).(*Record)
+	return r
+}
+
+// WatermillRecord returns the record that watermill-kafka has put in ctx, or nil.
+func WatermillRecord(ctx context.Context) (r *Record) {
+	for _, value := range kafkaValues(ctx) {
+		if r == nil {
+			r = new(Record)
+		}
+		r.set(value)
+	}
+	return r
+}
+
+// SaveKafkaValues encodes the partition, offset, timestamp and key that a Kafka subscriber has put in
 // ctx. It returns "" if there are none. The result is stored, so its format must not change.
 func SaveKafkaValues(ctx context.Context) string {
-	saved := url.Values{}
-	for key, value := range kafkaValues(ctx) {
+	saved, values := url.Values{}, kafkaValues(ctx)
+	if r := RecordIn(ctx); r != nil {
+		values = maps.All(r.values())
+	}
+	for key, value := range values {
 		name := strconv.FormatInt(key, 10)
 		switch v := value.(type) {
 		case int32:
@@ -84,11 +152,22 @@ type kafkaContext struct {
 }
 
 func (c kafkaContext) Value(key any) any {
+	if key == (recordKey{}) {
+		r := new(Record)
+		for number := range kafkaTypes {
+			r.set(c.value(number))
+		}
+		return r
+	}
 	k := reflect.ValueOf(key)
 	if !k.CanInt() || !isKafkaKey(key) {
 		return c.Context.Value(key)
 	}
-	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(k.Int(), 10)), " ")
+	return c.value(k.Int())
+}
+
+func (c kafkaContext) value(number int64) any {
+	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(number, 10)), " ")
 	switch kind {
 	case "int32":
 		n, _ := strconv.ParseInt(text, 10, 32)

@@ -80,6 +80,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 	ObservePurgeLag(c, OutboxPurgeLag, nil, nil, nil)()
 	c.attributes = "topic"
 	ObservePausedTopics(c, nil)()
+	c.attributes = "group, partition, topic"
+	ObserveLag(c, "", "", nil)()
 	slices.Sort(c.lines)
 
 	page, err := os.ReadFile("../../docs/operations/metrics.md")

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
@@ -32,6 +33,10 @@ type Handshake struct {
 	OnSuspension func() (paused func() bool)
 	// OnKeyOrder is called by [OfferKeyOrder].
 	OnKeyOrder func() KeyFunc
+	// OnRecordOrder is called by [OfferRecordOrder].
+	OnRecordOrder func() KeyFunc
+	// MeterProvider is returned by [MeterProviderIn].
+	MeterProvider metric.MeterProvider
 	// OnDefaultInFlight is called by [ReportDefaultInFlight].
 	OnDefaultInFlight func()
 	// OnPolicy is called by [PolicyIn].
@@ -53,6 +58,14 @@ func cannotRequeue(ctx context.Context, inner *Traits) bool {
 func PolicyIn(ctx context.Context) *logline.Policy {
 	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnPolicy != nil {
 		return h.OnPolicy()
+	}
+	return nil
+}
+
+// MeterProviderIn returns the router's meter provider, or nil.
+func MeterProviderIn(ctx context.Context) metric.MeterProvider {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
+		return h.MeterProvider
 	}
 	return nil
 }

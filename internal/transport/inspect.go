@@ -61,6 +61,9 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 // recognize returns the default traits of the outermost known subscriber and its depth, which is -1 if
 // there is none.
 func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) {
+	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
+		return Traits{Name: telemetry.TypeName(d.described()), Ordering: Unknown, PlainContext: d.described() == layers[0]}, -1
+	}
 	names := make([]string, len(layers))
 	for i, layer := range layers {
 		names[i] = knownName(layer)

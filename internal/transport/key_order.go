@@ -18,3 +18,24 @@ func OfferKeyOrder(ctx context.Context) KeyFunc {
 	}
 	return nil
 }
+
+// OfferRecordOrder is [OfferKeyOrder] for a subscriber of a partitioned log, whose message contexts
+// come from introspect.WithRecord. If the result is nil, the subscriber must order by the records' keys.
+func OfferRecordOrder(ctx context.Context) KeyFunc {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnRecordOrder != nil {
+		return h.OnRecordOrder()
+	}
+	return nil
+}
+
+// OrderRecords adds the traits that follow from [OfferRecordOrder], even if a wrapper hides the subscriber.
+func (t *Traits) OrderRecords() {
+	t.Records, t.Grouped, t.TrustEmpty = true, true, true
+	t.Partitioned, t.Flat = false, false
+	if t.AckDeadline == 0 {
+		t.HoldLimit = longHold
+	}
+	if t.Ordering == Unknown {
+		t.Ordering = Ordered
+	}
+}

@@ -42,5 +42,5 @@ func TestB15_OnlyTheOldestMessageOfAKeyHasItsTurn(t *testing.T) {
 			taken[e.key] = e.key != ""
 		}
 	}
-	require.Empty(t, lanes.byKey)
+	require.Empty(t, lanes.queues.byKey)
 }

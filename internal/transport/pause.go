@@ -60,7 +60,7 @@ func (s *Suspension) Active() bool {
 
 // KeepsBacklog reports whether the subscriber reads a log, which has no delivery limit and keeps
 // unacked messages in order.
-func (t *Traits) KeepsBacklog() bool { return t.Partitioned || t.Serial }
+func (t *Traits) KeepsBacklog() bool { return t.Partitioned || t.Records || t.Serial }
 
 // NackMayDiscard reports whether a subscriber with this name has a setting with which a nack removes
 // the message from its queue.

@@ -63,6 +63,15 @@ func inheritedBy(layer message.Subscriber) (none public.Properties) {
 	return none
 }
 
+// Described is embedded by a subscriber of this library that states all its properties. Nothing is
+// inferred from its name, which a subscriber of Watermill may share.
+type Described struct{ subscriber message.Subscriber }
+
+// Describe returns the Described that s embeds.
+func Describe(s message.Subscriber) Described { return Described{s} }
+
+func (d Described) described() message.Subscriber { return d.subscriber }
+
 func readStatement(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statement) {
 	apply := func(depth int, source string, own public.Properties, layer message.Subscriber) {
 		methods, inherited := propertyMethods(layer, attempts), inheritedBy(layer)

@@ -48,6 +48,8 @@ type Traits struct {
 	CancelsAfter time.Duration
 	// Partitioned is set if the subscriber has one message in flight per partition.
 	Partitioned bool
+	// Records is set if the subscriber reads a partitioned log and orders by key; see [OfferRecordOrder].
+	Records bool
 	// Grouped is set if the broker keeps the order of each message group across concurrent deliveries.
 	Grouped bool
 	// OneSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens only one.
@@ -71,7 +73,7 @@ type Traits struct {
 	WrapsSQL, MayWrapSQL bool
 	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
 	Isolation sql.IsolationLevel
-	// PlainContext is set for an unwrapped RabbitMQ or inbox subscriber. Neither watermill-sql nor
+	// PlainContext is set for an unwrapped subscriber of this library or of watermill-amqp. Neither watermill-sql nor
 	// watermill-kafka has created its contexts, so the router need not search them in each delivery.
 	PlainContext bool
 	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.

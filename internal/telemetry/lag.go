@@ -1,0 +1,25 @@
+package telemetry
+
+import (
+	"context"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+)
+
+// ObserveLag reports the lag of a subscription's partitions until stop is called. lag must not block.
+func ObserveLag(provider metric.MeterProvider, group, topic string, lag func() map[int32]int64) (stop func()) {
+	m := newMeter(provider, "")
+	gauge, _ := m.Int64ObservableGauge("watermill_inbox.kafka.lag", metric.WithUnit("{record}"),
+		metric.WithDescription("The distance from a partition's oldest unfinished record to its end. Only the partition's consumer reports it."))
+	registration, err := m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
+		for partition, records := range lag() {
+			o.ObserveInt64(gauge, records, m.attributes(attribute.String("group", group), attribute.Int("partition", int(partition)), attribute.String("topic", topic)))
+		}
+		return nil
+	}, gauge)
+	if err != nil {
+		return func() {}
+	}
+	return func() { _ = registration.Unregister() }
+}
