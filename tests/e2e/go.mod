@@ -2,7 +2,10 @@ module github.com/watermill-inbox/watermill-inbox/tests/e2e
 
 go 1.26.0
 
-require github.com/watermill-inbox/watermill-inbox v0.0.0
+require (
+	github.com/watermill-inbox/watermill-inbox v0.0.0
+	github.com/watermill-inbox/watermill-inbox/router/kafka v0.0.0
+)
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.2
@@ -161,3 +164,5 @@ require (
 )
 
 replace github.com/watermill-inbox/watermill-inbox => ../..
+
+replace github.com/watermill-inbox/watermill-inbox/router/kafka => ../../router/kafka

@@ -1,0 +1,44 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+// MessageKeyFromCtx returns the key of a message's record, which must not be modified. ok is false
+// if the message does not come from Kafka. It also works for a retry from the inbox, and for a
+// message from watermill-kafka.
+func MessageKeyFromCtx(ctx context.Context) (key []byte, ok bool) {
+	r, ok := recordIn(ctx)
+	return r.Key, ok
+}
+
+// MessagePartitionFromCtx is like [MessageKeyFromCtx], but returns the record's partition.
+func MessagePartitionFromCtx(ctx context.Context) (partition int32, ok bool) {
+	r, ok := recordIn(ctx)
+	return r.Partition, ok
+}
+
+// MessagePartitionOffsetFromCtx is like [MessageKeyFromCtx], but returns the record's offset.
+func MessagePartitionOffsetFromCtx(ctx context.Context) (offset int64, ok bool) {
+	r, ok := recordIn(ctx)
+	return r.Offset, ok
+}
+
+// MessageTimestampFromCtx is like [MessageKeyFromCtx], but returns the record's timestamp.
+func MessageTimestampFromCtx(ctx context.Context) (timestamp time.Time, ok bool) {
+	r, ok := recordIn(ctx)
+	return r.Timestamp, ok
+}
+
+func recordIn(ctx context.Context) (none introspect.Record, ok bool) {
+	if r := introspect.RecordIn(ctx); r != nil {
+		return *r, true
+	}
+	if r := introspect.WatermillRecord(ctx); r != nil {
+		return *r, true
+	}
+	return none, false
+}

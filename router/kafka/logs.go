@@ -1,0 +1,45 @@
+package kafka
+
+import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+
+var (
+	logAssigned = logline.Info{
+		Event:   "kafka_partitions_assigned",
+		Message: "Kafka partitions were assigned",
+	}
+	logRevocationCanceled = logline.Info{
+		Event:   "kafka_deliveries_canceled",
+		Message: "A Kafka rebalance canceled unfinished deliveries",
+		Detail:  "The next consumer of their partitions receives the messages again. No attempt is counted.",
+	}
+	logConsumeFailed = logline.Error{
+		Event:   "kafka_consume_failed",
+		Message: "A Kafka topic cannot be consumed",
+		Detail:  "The subscriber keeps retrying, and skips no record.",
+		Remedy:  "Check the brokers, the topic, and the permissions for the topic and the group.",
+	}
+	logCommitFailed = logline.Error{
+		Event:   "kafka_commit_failed",
+		Message: "Kafka offsets were not committed",
+		Detail:  "If a partition moves before the next commit, its latest records are delivered again.",
+		Remedy:  "Check the brokers and the permissions for the group if this repeats.",
+	}
+	logOutOfRange = logline.Error{
+		Event:   "kafka_offset_out_of_range",
+		Message: "A Kafka offset is out of range",
+		Detail:  "Kafka has deleted or lost records, which may be unprocessed. The subscriber continues at resume_offset.",
+		Remedy:  "Publish the missing messages again. Raise the topic's retention, and disable unclean leader elections.",
+	}
+	logTopicDeleted = logline.Error{
+		Event:   "kafka_topic_deleted",
+		Message: "A Kafka topic was deleted",
+		Detail:  "Its unprocessed records are gone. If the topic is recreated, the subscriber reads it from the start.",
+		Remedy:  "Publish the missing messages again.",
+	}
+	logUnmarshalFailed = logline.Error{
+		Event:   "kafka_unmarshal_failed",
+		Message: "A Kafka record cannot be decoded",
+		Detail:  "The record is retried, and blocks its key and its partition's offset.",
+		Remedy:  "Fix the Unmarshaler, or use package router with an inbox, which stores the record as dead.",
+	}
+)

@@ -1,0 +1,250 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	internal "github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/transport"
+)
+
+// SubscriberConfig configures a subscriber.
+type SubscriberConfig struct {
+	// Brokers lists at least one broker of the cluster, in the form host:port.
+	Brokers []string
+	// ConsumerGroup is the name under which Kafka stores the offsets, so keep it stable. It is required.
+	ConsumerGroup string
+	// InFlight is the maximum number of messages that one subscription delivers concurrently, from 1
+	// to 65,535. The database pool needs up to one connection per message in flight.
+	//
+	// Defaults to 16. Package router replaces the default with twice router.BatchConfig.MaxMessages
+	// for a batch handler, and with four times router.SubscriberConfig.Batch if that is above 1.
+	InFlight int
+	// Unmarshaler decodes the records. If it returns a message without an ID, the subscriber derives
+	// the ID from the record. Defaults to [DefaultMarshaler].
+	Unmarshaler Unmarshaler
+	// Options are passed to franz-go, for example [kgo.DialTLSConfig] and [kgo.SASL]. The subscriber
+	// overrides the options for topics, the group's name, rebalance callbacks, commits and offset resets.
+	// To start a new group elsewhere than at the oldest offset, pass [kgo.ConsumeStartOffset].
+	Options []kgo.Opt
+	// MeterProvider receives the lag metric. Defaults to the router's provider, or else the global provider.
+	MeterProvider metric.MeterProvider
+}
+
+const (
+	defaultInFlight = 16
+	maxInFlight     = 65535
+)
+
+func (c SubscriberConfig) validate() error {
+	err := validateBrokers(c.Brokers)
+	if c.ConsumerGroup == "" {
+		err = errors.Join(err, errors.New("kafka: ConsumerGroup is empty; set it to a name that all replicas of the service share"))
+	}
+	if c.InFlight < 0 || c.InFlight > maxInFlight {
+		err = errors.Join(err, fmt.Errorf("kafka: InFlight must be between 1 and %d, got %d; use 0 for the default", maxInFlight, c.InFlight))
+	}
+	if i := slices.Index(c.Options, nil); i >= 0 {
+		err = errors.Join(err, fmt.Errorf("kafka: Options[%d] is nil; remove it", i))
+	}
+	if err != nil {
+		return err
+	}
+	if err := kgo.ValidateOpts(append(c.clientOptions(), kgo.ConsumerGroup(c.ConsumerGroup), kgo.DisableAutoCommit())...); err != nil {
+		return fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
+	}
+	return nil
+}
+
+// clientOptions returns the defaults, followed by the application's options.
+func (c SubscriberConfig) clientOptions() []kgo.Opt {
+	return slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
+		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.FetchMaxBytes(4 << 20),
+		kgo.FetchMaxWait(250 * time.Millisecond), // a resumed partition waits for the current fetch
+		kgo.SessionTimeout(10 * time.Second),     // as in watermill-kafka
+		// watermill-kafka cannot join a group that rebalances cooperatively.
+		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.StickyBalancer()),
+	}, c.Options)
+}
+
+// Subscriber consumes Kafka topics as a member of a consumer group.
+//
+// Each subscription delivers up to InFlight messages at a time. A record is delivered only after the
+// previous record with its key is acked, and a nacked message is delivered again from memory. A
+// partition's offset is never committed past an unacked record. Subscriber is safe for concurrent use.
+type Subscriber struct {
+	self
+
+	cfg    SubscriberConfig
+	logger watermill.LoggerAdapter
+	open   *subscriptions // shared with the results of WithInFlight
+}
+
+type self = internal.Described
+
+type subscriptions struct {
+	mu      sync.Mutex
+	closed  bool
+	all     map[*subscription]bool
+	running sync.WaitGroup
+}
+
+// NewSubscriber returns a subscriber. It does not connect to the brokers. If logger is nil, only
+// missing records are logged, with [log/slog].
+func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subscriber, error) {
+	if err := cfg.validate(); err != nil {
+		return nil, err
+	}
+	if cfg.Unmarshaler == nil {
+		cfg.Unmarshaler = DefaultMarshaler{}
+	}
+	if logger == nil {
+		logger = logline.Unset{}
+	}
+	s := &Subscriber{cfg: cfg, logger: logger, open: &subscriptions{all: map[*subscription]bool{}}}
+	s.self = internal.Describe(s)
+	return s, nil
+}
+
+var topicName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
+
+// Subscribe joins the consumer group, and consumes topic until ctx is canceled or the subscriber is
+// closed. Subscriptions to the same topic divide its partitions among them.
+//
+// Subscribe returns an error if no broker answers. Later failures are retried indefinitely.
+func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	if !topicName.MatchString(topic) {
+		return nil, fmt.Errorf("kafka: topic %q is invalid; use 1 to 249 ASCII letters, digits, dots, underscores and hyphens", topic)
+	}
+	q := newSubscription(ctx, s, topic)
+	if !s.open.add(q) {
+		q.cancel()
+		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
+	}
+	if err := q.connect(); err != nil {
+		s.open.remove(q)
+		return nil, fmt.Errorf("kafka: subscribe to topic %q: %w", topic, err)
+	}
+	go func() {
+		defer s.open.remove(q)
+		q.run()
+	}()
+	return q.out, nil
+}
+
+func (o *subscriptions) add(q *subscription) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.closed {
+		o.all[q] = true
+		o.running.Add(1)
+	}
+	return !o.closed
+}
+
+func (o *subscriptions) remove(q *subscription) {
+	q.cancel()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.all, q)
+	o.running.Done()
+}
+
+// Close ends all subscriptions as if their contexts were canceled: each cancels its deliveries,
+// commits its offsets and leaves the group. It is safe to call at any time and more than once.
+func (s *Subscriber) Close() error {
+	s.open.mu.Lock()
+	s.open.closed = true
+	for q := range s.open.all {
+		q.cancel()
+	}
+	s.open.mu.Unlock()
+	s.open.running.Wait()
+	return nil
+}
+
+// Ping returns an error if no broker answers, or if a subscription cannot join its group or read its
+// topic. The router's readiness check calls Ping.
+func (s *Subscriber) Ping(ctx context.Context) error {
+	s.open.mu.Lock()
+	closed, all := s.open.closed, slices.Collect(maps.Keys(s.open.all))
+	s.open.mu.Unlock()
+	if closed {
+		return ErrClosed
+	}
+	if len(all) == 0 {
+		return s.pingBrokers(ctx)
+	}
+	for _, q := range all {
+		if m := q.member.Load(); m != nil {
+			if err := m.ping(ctx); err != nil && q.ctx.Err() == nil {
+				return fmt.Errorf("kafka: topic %q is not being consumed: %w", q.topic, err)
+			}
+		}
+	}
+	return nil
+}
+
+// pingBrokers uses a client that does not join the group.
+func (s *Subscriber) pingBrokers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	client, err := kgo.NewClient(append(s.cfg.clientOptions(), kgo.ConsumerGroup(s.cfg.ConsumerGroup), kgo.ConsumeTopics(), kgo.WithContext(ctx))...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if client.OptValue(kgo.ConsumeRegex) == true {
+		return errors.New("a subscription reads one topic; remove kgo.ConsumeRegex from Options")
+	}
+	if err := client.Ping(ctx); err != nil {
+		return fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
+	}
+	return nil
+}
+
+// TransportProperties implements [transport.Describer].
+func (s *Subscriber) TransportProperties(string) transport.Properties {
+	return transport.Properties{Ordering: transport.OrderedByGroup, InFlight: s.inFlight(), Nack: transport.NackRequeues}
+}
+
+func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFlight) }
+
+// WithInFlight returns a subscriber like s with an in-flight limit of n. router.Parallel calls it.
+// Closing either subscriber closes both.
+func (s *Subscriber) WithInFlight(n int) message.Subscriber {
+	sized := *s
+	sized.self, sized.cfg.InFlight = internal.Describe(&sized), min(max(n, 1), maxInFlight)
+	return &sized
+}
+
+// WithBatches is like WithInFlight with twice maxMessages, so that one batch can fill while another is
+// handled. It returns s if InFlight is set. The router calls it for batch handlers and shared transactions.
+func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
+	if s.cfg.InFlight != 0 {
+		return s
+	}
+	return s.WithInFlight(2 * maxMessages)
+}
+
+// Redelivered reports whether this process has delivered the message before. The router keeps such a
+// message out of shared transactions.
+func (*Subscriber) Redelivered(msg *message.Message) bool {
+	return delivery.ReceiptIn(msg.Context()).Nacked
+}

@@ -1,0 +1,118 @@
+package kafka
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+// decode returns the record to schedule for fetched.
+func (q *subscription) decode(fetched *kgo.Record) *record {
+	r := &record{Record: introspect.Record{Partition: fetched.Partition, Offset: fetched.Offset, Timestamp: fetched.Timestamp, Key: bytes.Clone(fetched.Key)}}
+	msg, err := q.unmarshal(fetched)
+	if err != nil {
+		r.unreadable = &delivery.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
+		msg, _ = DefaultMarshaler{}.Unmarshal(cloneRecord(fetched))
+		msg.UUID = cmp.Or(msg.UUID, r.unreadable.Position)
+	}
+	if r.orderingKey = string(r.Key); q.keyOf != nil {
+		msg.SetContext(introspect.WithRecord(q.ctx, r.Record))
+		r.orderingKey = q.keyOf(msg)
+	}
+	r.uuid, r.payload, r.metadata = msg.UUID, msg.Payload, msg.Metadata
+	r.size = len(r.Key) + len(r.uuid) + max(len(r.payload), len(fetched.Value))
+	for key, value := range r.metadata {
+		r.size += len(key) + len(value)
+	}
+	return r
+}
+
+// retryDecoding runs the unmarshaler again for an unreadable record.
+func (q *subscription) retryDecoding(r *record) {
+	if msg, err := q.decodeAgain(r.payload, r.unreadable.Original); err == nil {
+		r.uuid, r.payload, r.metadata, r.unreadable = msg.UUID, msg.Payload, msg.Metadata, nil
+	}
+}
+
+// unmarshal calls the unmarshaler with a copy of r, and gives the message an ID if it has none.
+func (s *Subscriber) unmarshal(r *kgo.Record) (msg *message.Message, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			msg, err = nil, fmt.Errorf("the Unmarshaler panicked: %v", p)
+		}
+	}()
+	switch msg, err = s.cfg.Unmarshaler.Unmarshal(cloneRecord(r)); {
+	case err != nil:
+		return nil, err
+	case msg == nil:
+		return nil, errors.New("the Unmarshaler returned neither a message nor an error")
+	case msg.UUID == "":
+		msg.UUID = recordID(r)
+	}
+	return msg, nil
+}
+
+// cloneRecord returns a deep copy. A fetched record refers to its whole fetch response, which a
+// waiting message must not keep in memory.
+func cloneRecord(r *kgo.Record) *kgo.Record {
+	clone := *r
+	clone.Key, clone.Value, clone.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), make([]kgo.RecordHeader, len(r.Headers))
+	for i, h := range r.Headers {
+		clone.Headers[i] = kgo.RecordHeader{Key: strings.Clone(h.Key), Value: bytes.Clone(h.Value)}
+	}
+	return &clone
+}
+
+// recordID returns the ID of a record that has none. The digest distinguishes records that have the
+// same offset because their topic was recreated or truncated. The topic is shortened to fit the inbox's
+// limit. Inbox rows contain the result, so its format must not change.
+func recordID(r *kgo.Record) string {
+	digest := sha256.New()
+	digest.Write(fmt.Appendf(nil, "%s %d %x ", r.Topic, r.Timestamp.UnixMilli(), r.Key))
+	digest.Write(r.Value)
+	return fmt.Sprintf("%.180s/%d/%d/%x", r.Topic, r.Partition, r.Offset, digest.Sum(nil)[:8])
+}
+
+// original is an undecodable record without its value. Dead messages contain it, so its format must
+// not change.
+type original struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	Offset    int64       `json:"offset"`
+	Timestamp int64       `json:"timestamp_ms"`
+	Key       []byte      `json:"key"`
+	Headers   [][2][]byte `json:"headers"`
+}
+
+func encodeOriginal(r *kgo.Record) string {
+	o := original{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli(), Key: r.Key}
+	for _, h := range r.Headers {
+		o.Headers = append(o.Headers, [2][]byte{[]byte(h.Key), h.Value})
+	}
+	encoded, _ := json.Marshal(o) // these types cannot fail
+	return string(encoded)
+}
+
+// decodeAgain implements transport.Decoder.
+func (s *Subscriber) decodeAgain(payload []byte, encoded string) (*message.Message, error) {
+	var o original
+	if err := json.Unmarshal([]byte(encoded), &o); err != nil {
+		return nil, fmt.Errorf("the message does not come from a Kafka record: %w", err)
+	}
+	r := &kgo.Record{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Timestamp: time.UnixMilli(o.Timestamp), Key: o.Key, Value: payload}
+	for _, h := range o.Headers {
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(h[0]), Value: h[1]})
+	}
+	return s.unmarshal(r)
+}

@@ -1,0 +1,174 @@
+package kafka
+
+import (
+	"bytes"
+	"context"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// The delay before a nacked message is delivered again doubles between these limits.
+const (
+	minNackDelay = 100 * time.Millisecond
+	maxNackDelay = 5 * time.Second
+)
+
+// subscription delivers the records of one topic. Its [member] fetches them, and its [scheduler]
+// decides which may run.
+type subscription struct {
+	*Subscriber
+	topic  string
+	out    chan *message.Message
+	ctx    context.Context // parent of the message contexts
+	cancel context.CancelFunc
+
+	keyOf           transport.KeyFunc // nil if the records' keys are the ordering keys
+	keepsUnreadable bool              // the router stores records that cannot be decoded
+	suspension      *transport.Suspension
+
+	scheduler  *scheduler
+	member     atomic.Pointer[member] // nil until connect has succeeded
+	deliveries sync.WaitGroup
+	ended      chan struct{} // closed when acks can no longer be committed
+}
+
+func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
+	q := &subscription{
+		Subscriber: s, topic: topic, out: make(chan *message.Message), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
+		keyOf: transport.OfferRecordOrder(ctx), keepsUnreadable: transport.OfferDecoder(ctx, s.decodeAgain),
+		suspension: &transport.Suspension{Safe: true, Requeue: func(msg *message.Message) { msg.Nack() }},
+	}
+	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
+	if s.cfg.InFlight == 0 {
+		transport.ReportDefaultInFlight(ctx)
+	}
+	return q
+}
+
+func (q *subscription) connect() error {
+	if err := q.pingBrokers(q.ctx); err != nil {
+		return err
+	}
+	return q.join(topicID{})
+}
+
+// run returns when the subscription has ended.
+func (q *subscription) run() {
+	defer close(q.out)
+	provider := q.cfg.MeterProvider
+	if provider == nil {
+		provider = transport.MeterProviderIn(q.ctx)
+	}
+	defer telemetry.ObserveLag(provider, q.cfg.ConsumerGroup, q.topic, func() map[int32]int64 { return q.member.Load().lag() })()
+	q.deliveries.Go(q.dispatch)
+	for {
+		deleted := q.member.Load().run()
+		if q.ctx.Err() != nil {
+			break
+		}
+		// A franz-go client does not follow a topic that is recreated.
+		if err := q.join(deleted); err != nil {
+			logConsumeFailed.Log(q.logger, err, q.fields())
+			break
+		}
+	}
+	q.cancel()
+	close(q.ended)
+	q.deliveries.Wait()
+}
+
+// dispatch sends the records to the handler, oldest first.
+func (q *subscription) dispatch() {
+	for q.ctx.Err() == nil {
+		if q.suspension.Active() {
+			timeutil.Sleep(q.ctx, pauses.Tick)
+		} else if r := q.scheduler.start(); r != nil {
+			q.deliver(r)
+		} else {
+			select {
+			case <-q.scheduler.startable:
+			case <-q.ctx.Done():
+			}
+		}
+	}
+}
+
+func (q *subscription) deliver(r *record) {
+	if r.unreadable != nil && r.nacks > 0 { // the cause may be temporary
+		q.deliveries.Go(func() {
+			q.retryDecoding(r)
+			q.send(r)
+		})
+		return
+	}
+	q.send(r)
+}
+
+// send passes a copy of the record's message to the handler, and awaits the result in the background.
+func (q *subscription) send(r *record) {
+	if r.unreadable != nil && !q.keepsUnreadable {
+		logUnmarshalFailed.Log(q.logger, r.unreadable.Err, q.fields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset}))
+		q.deliveries.Go(func() { q.redeliver(r) })
+		return
+	}
+	ctx, cancel := context.WithCancel(r.partition.ctx)
+	ctx = delivery.WithReceipt(introspect.WithRecord(ctx, r.Record), delivery.Receipt{
+		Unreadable: r.unreadable, Keyed: q.keyOf != nil && r.unreadable == nil, OrderingKey: r.orderingKey,
+		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Stall: func() bool { return q.scheduler.stall(r) },
+	})
+	msg := message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))
+	maps.Copy(msg.Metadata, r.metadata)
+	select {
+	case q.out <- msg:
+		q.deliveries.Go(func() {
+			acked := q.awaitAck(msg)
+			if cancel(); acked {
+				q.scheduler.finish(r)
+			} else {
+				q.redeliver(r)
+			}
+		})
+		return
+	case <-r.partition.stopped:
+	case <-q.ctx.Done():
+	}
+	cancel()
+	q.scheduler.fail(r)
+}
+
+// awaitAck keeps waiting after a revocation. If the partition returns, the record's redelivery must not
+// run beside a handler that ignores its context.
+func (q *subscription) awaitAck(msg *message.Message) (acked bool) {
+	select {
+	case <-msg.Acked():
+		return true
+	case <-msg.Nacked():
+	case <-q.ended:
+	}
+	return false
+}
+
+func (q *subscription) redeliver(r *record) {
+	q.scheduler.fail(r)
+	delay := min(minNackDelay<<min(r.nacks, 16), maxNackDelay)
+	r.nacks++
+	if timeutil.Sleep(r.partition.ctx, delay) {
+		q.scheduler.retry(r)
+	}
+}
+
+func (q *subscription) fields() watermill.LogFields {
+	return watermill.LogFields{"topic": q.topic, "group": q.cfg.ConsumerGroup}
+}

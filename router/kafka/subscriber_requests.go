@@ -1,0 +1,86 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// checkTopic returns an error unless a broker answers and the topic exists.
+func checkTopic(ctx context.Context, client *kgo.Client, topic string) error {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	response, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return fmt.Errorf("no broker answers: %w", err)
+	}
+	for _, t := range response.Topics {
+		err = cmp.Or(err, kerr.ErrorForCode(t.ErrorCode))
+	}
+	return err
+}
+
+// These timestamps select an offset in a ListOffsets request.
+const (
+	endOffset    = -1
+	oldestOffset = -2
+)
+
+// listOffsets returns an offset for each partition that answers, and an error if any does not.
+func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitions []int32, timestamp int64) (offsets map[int32]int64, err error) {
+	offsets = map[int32]int64{}
+	if len(partitions) == 0 {
+		return offsets, nil
+	}
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.IsolationLevel, request.Topics = 1, []kmsg.ListOffsetsRequestTopic{{Topic: topic}} // read committed
+	for _, number := range partitions {
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition, p.Timestamp = number, timestamp
+		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
+	}
+	response, err := request.RequestWith(ctx, client)
+	if response == nil {
+		return offsets, err
+	}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == 0 {
+				offsets[p.Partition] = p.Offset
+			} else if err == nil {
+				err = fmt.Errorf("partition %d: %w", p.Partition, kerr.ErrorForCode(p.ErrorCode))
+			}
+		}
+	}
+	return offsets, err
+}
+
+// commitOffsets returns the partitions whose positions were committed, and an error if any was not.
+func commitOffsets(ctx context.Context, client *kgo.Client, topic string, positions map[int32]kgo.EpochOffset, metadata string) (accepted []int32, err error) {
+	ctx = kgo.PreCommitFnContext(ctx, func(request *kmsg.OffsetCommitRequest) error {
+		for _, t := range request.Topics {
+			for i := range t.Partitions {
+				t.Partitions[i].Metadata = &metadata
+			}
+		}
+		return nil
+	})
+	client.CommitOffsetsSync(ctx, map[string]map[int32]kgo.EpochOffset{topic: positions},
+		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failure error) {
+			if err = failure; err != nil {
+				return
+			}
+			for _, t := range response.Topics {
+				for _, p := range t.Partitions {
+					if err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode)); p.ErrorCode == 0 {
+						accepted = append(accepted, p.Partition)
+					}
+				}
+			}
+		})
+	return accepted, err
+}

@@ -1,0 +1,300 @@
+package kafka
+
+import (
+	"container/heap"
+	"container/list"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// A partition is not fetched while its unfinished records reach either limit. Finished records take no
+// memory, so a slow record stops its partition only after the records with its key have filled it.
+const (
+	maxPartitionRecords = 2048 // plus four times the in-flight limit
+	maxPartitionBytes   = 8 << 20
+	// pollRecords is the size of a poll, and so the most by which a partition exceeds its limits.
+	pollRecords = 256
+)
+
+// scheduler holds the unfinished records of a subscription. It decides which record runs next, and
+// which offset may be committed. It is safe for concurrent use.
+type scheduler struct {
+	inFlight  int
+	startable chan struct{} // signals that start may return a record
+	drained   chan struct{} // signals that needsRecords may return true
+
+	mu       sync.Mutex
+	keys     transport.KeyQueues[*record]
+	ready    oldestFirst // records that wait only for an in-flight slot
+	running  int
+	arrivals uint64
+}
+
+// partition is the state of a partition from its assignment to its revocation.
+type partition struct {
+	ctx     context.Context // parent of the message contexts
+	cancel  context.CancelFunc
+	stopped chan struct{} // closed when no further record may start
+	idle    chan struct{} // closed when the partition has stopped and occupies no in-flight slot
+	setFull func(bool)    // stops or resumes fetching
+
+	// The scheduler's mutex guards the remaining fields.
+	unfinished list.List       // of *record, in order of arrival
+	next       kgo.EpochOffset // the position after the last record; the offset is -1 if unknown
+	bytes      int
+	running    int
+	full       bool
+	stalledBy  *record   // see delivery.Receipt.Stall
+	parked     []*record // records that are ready once the stall ends
+}
+
+// record is a decoded record from its arrival to its ack.
+type record struct {
+	introspect.Record
+	uuid        string
+	payload     []byte
+	metadata    message.Metadata
+	unreadable  *delivery.Unreadable
+	orderingKey string
+	size        int
+	mayRepeat   bool
+	nacks       int
+	partition   *partition
+
+	// The scheduler's mutex guards the remaining fields.
+	arrival   uint64
+	position  kgo.EpochOffset // fetching from here delivers the record again
+	element   *list.Element
+	delivered bool
+}
+
+func newScheduler(inFlight int) *scheduler {
+	return &scheduler{inFlight: inFlight, startable: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
+}
+
+func newPartition(ctx context.Context, setFull func(bool)) *partition {
+	p := &partition{stopped: make(chan struct{}), idle: make(chan struct{}), setFull: setFull, next: kgo.EpochOffset{Epoch: -1, Offset: -1}}
+	p.ctx, p.cancel = context.WithCancel(ctx)
+	return p
+}
+
+func (p *partition) isStopped() bool {
+	select {
+	case <-p.stopped:
+		return true
+	default:
+		return false
+	}
+}
+
+// needsRecords reports whether the handlers are about to run out of records.
+func (s *scheduler) needsRecords() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.isLow()
+}
+
+func (s *scheduler) isLow() bool { return len(s.ready) < s.inFlight+pollRecords }
+
+// add appends records to a partition. next is the position after them and any transaction markers.
+func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p.isStopped() {
+		return
+	}
+	if len(records) > 0 && records[0].Offset < p.next.Offset {
+		p.rewind(records[0].position)
+	}
+	for _, r := range records {
+		s.arrivals++
+		r.partition, r.arrival, r.element = p, s.arrivals, p.unfinished.PushBack(r)
+		p.bytes += r.size
+		if s.keys.Push(r.orderingKey, r) {
+			s.enqueue(r)
+		}
+	}
+	p.next = next
+	if !p.full && (p.unfinished.Len() >= s.maxRecords() || p.bytes >= maxPartitionBytes) {
+		p.full = true
+		p.setFull(true)
+	}
+}
+
+func (s *scheduler) maxRecords() int { return maxPartitionRecords + 4*s.inFlight }
+
+// seek records that fetching continues at next.
+func (s *scheduler) seek(p *partition, next kgo.EpochOffset) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.rewind(next)
+	p.next = next
+}
+
+// rewind keeps the unfinished records of a truncated log from committing past the records that replace them.
+func (p *partition) rewind(to kgo.EpochOffset) {
+	for e := p.unfinished.Back(); e != nil && e.Value.(*record).position.Offset > to.Offset; e = e.Prev() {
+		e.Value.(*record).position = to
+	}
+}
+
+// position returns the offset that may be committed, which is -1 if it is unknown.
+func (s *scheduler) position(p *partition) kgo.EpochOffset {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if oldest := p.unfinished.Front(); oldest != nil {
+		return oldest.Value.(*record).position
+	}
+	return p.next
+}
+
+// start returns the oldest record that may run, or nil. The caller must pass it to finish or fail.
+func (s *scheduler) start() *record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.running < s.inFlight && len(s.ready) > 0 {
+		r := heap.Pop(&s.ready).(*record)
+		if s.isLow() {
+			signal(s.drained)
+		}
+		if p := r.partition; p.stalledBy != nil {
+			p.parked = append(p.parked, r)
+			continue
+		}
+		r.delivered = true
+		r.partition.running++
+		s.running++
+		return r
+	}
+	return nil
+}
+
+// finish removes an acked record.
+func (s *scheduler) finish(r *record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := r.partition
+	p.unfinished.Remove(r.element)
+	p.bytes -= r.size
+	if p.full && p.unfinished.Len() <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2 {
+		p.full = false
+		p.setFull(false)
+	}
+	s.releaseKey(r)
+	s.endDelivery(r)
+}
+
+// fail ends a delivery without an ack. The record blocks its key until it is retried or its partition stops.
+func (s *scheduler) fail(r *record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.endDelivery(r); r.partition.isStopped() {
+		s.releaseKey(r)
+	}
+}
+
+// retry lets a failed record start again.
+func (s *scheduler) retry(r *record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.enqueue(r)
+}
+
+// stall implements [delivery.Receipt.Stall].
+func (s *scheduler) stall(r *record) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := r.partition
+	if p.stalledBy != nil || !r.delivered || p.isStopped() {
+		return false
+	}
+	p.stalledBy = r
+	s.releaseSlot(p)
+	return true
+}
+
+// stop keeps the partition's waiting records from starting. They remain unfinished.
+func (s *scheduler) stop(p *partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if close(p.stopped); p.running == 0 {
+		close(p.idle)
+	}
+	if p.full { // franz-go would remember that across assignments
+		p.full = false
+		p.setFull(false)
+	}
+	s.ready = slices.DeleteFunc(s.ready, func(r *record) bool { return r.partition == p })
+	heap.Init(&s.ready)
+	for e := p.unfinished.Front(); e != nil; e = e.Next() {
+		if r := e.Value.(*record); !r.delivered {
+			s.releaseKey(r)
+		}
+	}
+	signal(s.drained)
+}
+
+// The callers of the following methods hold the mutex.
+
+func (s *scheduler) enqueue(r *record) {
+	if !r.partition.isStopped() {
+		heap.Push(&s.ready, r)
+		signal(s.startable)
+	}
+}
+
+func (s *scheduler) releaseKey(r *record) {
+	if next, ok := s.keys.Remove(r.orderingKey, r); ok {
+		s.enqueue(next)
+	}
+}
+
+func (s *scheduler) endDelivery(r *record) {
+	p := r.partition
+	if r.delivered = false; p.stalledBy != r {
+		s.releaseSlot(p)
+		return
+	}
+	for _, parked := range p.parked {
+		s.enqueue(parked)
+	}
+	p.stalledBy, p.parked = nil, nil
+}
+
+func (s *scheduler) releaseSlot(p *partition) {
+	s.running--
+	if p.running--; p.running == 0 && p.isStopped() {
+		close(p.idle)
+	}
+	signal(s.startable)
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// oldestFirst implements [heap.Interface].
+type oldestFirst []*record
+
+func (h *oldestFirst) Len() int           { return len(*h) }
+func (h *oldestFirst) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
+func (h *oldestFirst) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *oldestFirst) Push(r any)         { *h = append(*h, r.(*record)) }
+
+func (h *oldestFirst) Pop() any {
+	last := len(*h) - 1
+	r := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return r
+}
