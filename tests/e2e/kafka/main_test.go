@@ -12,6 +12,7 @@ import (
 	wmkafka "github.com/ThreeDotsLabs/watermill-kafka/v3/pkg/kafka"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/rcrowley/go-metrics"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.opentelemetry.io/otel/sdk/metric"
@@ -54,7 +55,8 @@ func newService(t *testing.T, topic *kafkatest.Topic) *service {
 
 func (s *service) subscriber(cfg kafka.SubscriberConfig) *kafka.Subscriber {
 	cfg.Brokers, cfg.ConsumerGroup = s.Brokers, s.Name
-	cfg.Options = append(cfg.Options, kgo.HeartbeatInterval(100*time.Millisecond), kgo.MetadataMinAge(50*time.Millisecond))
+	cfg.Options = append(cfg.Options, kgo.HeartbeatInterval(100*time.Millisecond), kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
 	subscriber, err := kafka.NewSubscriber(cfg, s.log)
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { require.NoError(s.t, subscriber.Close()) })
@@ -84,7 +86,8 @@ func (s *service) run(subscriber message.Subscriber, handle message.NoPublishHan
 	s.reader = metric.NewManualReader()
 	r, err := router.New(router.Config{
 		Inbox: s.store, EnableOutbox: router.Off, Strict: true, MeterProvider: metric.NewMeterProvider(metric.WithReader(s.reader)),
-		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}},
+		AcceptWarnings: []string{"database_can_lose_messages"},
+		Retry:          router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}},
 	}, s.log)
 	require.NoError(s.t, err)
 	r.AddConsumerHandler("c", s.Name, subscriber, func(msg *message.Message) error {
@@ -100,8 +103,8 @@ func (s *service) run(subscriber message.Subscriber, handle message.NoPublishHan
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
 	stop = sync.OnceFunc(func() {
-		require.NoError(s.t, r.Close())
-		require.NoError(s.t, <-result)
+		assert.NoError(s.t, r.Close())
+		assert.NoError(s.t, <-result)
 	})
 	s.t.Cleanup(stop)
 	return stop

@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"context"
 	"fmt"
+	"math"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -122,10 +123,18 @@ func TestB16_RecreatedTopicIsReadFromTheStartWithNewIDs(t *testing.T) {
 	// With this version, a commit names its topic instead of the topic's ID.
 	messages := s.subscribe(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}}))
 	old := receive(t, messages)
+	committing, recreated := make(chan struct{}), make(chan struct{})
+	s.Fake.ControlKey(kmsg.OffsetCommit.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		s.Fake.DropControl()
+		close(committing)
+		s.Fake.SleepControl(func() { <-recreated })
+		return nil, nil, false
+	})
 	old.Ack()
-	s.awaitCommitted(1)
+	receive(t, committing)
 	s.Delete(t)
 	s.Create(t)
+	close(recreated) // the new topic gets the old topic's offset
 	s.Produce(t, record("new"), record("newer"))
 	msg := receive(t, messages)
 	require.Equal(t, "new", string(msg.Payload))
@@ -183,7 +192,7 @@ func TestB16_MemoryDoesNotGrowWithTheBacklog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			few, many := heapBehindHungRecord(t, small, keys), heapBehindHungRecord(t, 10*small, keys)
 			t.Logf("peak heap: %.1f MiB with %d records, %.1f MiB with ten times as many", few, small, many)
-			require.Less(t, many, few+4)
+			require.Less(t, many, few+12, "the larger backlog has at least 24 MiB")
 		})
 	}
 }
@@ -203,10 +212,13 @@ func heapBehindHungRecord(t *testing.T, backlog, keys int) (peak float64) {
 	producer.Close()
 	heap := func() float64 {
 		var stats runtime.MemStats
-		runtime.GC()
-		runtime.GC() // empties the pools
-		runtime.ReadMemStats(&stats)
-		return float64(stats.HeapAlloc) / (1 << 20)
+		live := math.Inf(1)
+		for range 5 { // a collection keeps pooled buffers, and the garbage of a concurrent fetch
+			runtime.GC()
+			runtime.ReadMemStats(&stats)
+			live = min(live, float64(stats.HeapAlloc)/(1<<20))
+		}
+		return live
 	}
 	before, subscriber := heap(), s.native()
 	messages := s.subscribe(subscriber)
