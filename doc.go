@@ -21,6 +21,8 @@
 //     provides the pipeline for a plain Watermill router.
 //   - [github.com/watermill-inbox/watermill-inbox/router/rabbitmq] is a RabbitMQ subscriber and
 //     publisher with confirms and concurrency.
+//   - [github.com/watermill-inbox/watermill-inbox/router/kafka] is a Kafka subscriber and publisher,
+//     in a separate module.
 //   - [github.com/watermill-inbox/watermill-inbox/router/routertest] runs handlers in tests,
 //     without a broker and without waiting.
 //   - [github.com/watermill-inbox/watermill-inbox/console] is a web console for inspecting and

@@ -49,7 +49,7 @@ func TestSnippetsCompile(t *testing.T) {
 // compiled gives an importer of the packages that a snippet may import, as the go command has built them.
 func compiled(t *testing.T) types.Importer {
 	list := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}",
-		"./examples/quickstart", "./examples/orm", "./cmd/watermill-inbox", "./uow/...", "./uow/wmsqlv4", "./uow/entuow", "./uow/entuow/testdata/ent", "./router/rabbitmq/amqpv3", "./tests/storetest", "./router/routertest", "github.com/ThreeDotsLabs/watermill/pubsub/gochannel", "github.com/ThreeDotsLabs/watermill/components/cqrs", "github.com/jackc/pgx/v5/stdlib", "modernc.org/sqlite", "testing/synctest")
+		"./examples/quickstart", "./examples/orm", "./cmd/watermill-inbox", "./uow/...", "./uow/wmsqlv4", "./uow/entuow", "./uow/entuow/testdata/ent", "./router/kafka", "./router/rabbitmq/amqpv3", "./tests/storetest", "./router/routertest", "github.com/ThreeDotsLabs/watermill/pubsub/gochannel", "github.com/ThreeDotsLabs/watermill/components/cqrs", "github.com/jackc/pgx/v5/stdlib", "modernc.org/sqlite", "testing/synctest")
 	list.Dir, list.Stderr = root, os.Stderr
 	list.Env = append(os.Environ(), "GOWORK=") // the programs are modules of their own
 	out, err := list.Output()
