@@ -84,22 +84,11 @@ var routerKeys = keysReadBy(message.HandlerNameFromCtx, message.PublisherNameFro
 
 func isRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
 
-func keysReadBy(accessors ...func(context.Context) string) []any {
-	recorder := &keyRecorder{Context: context.Background()}
+func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	for _, read := range accessors {
-		read(recorder)
+		keys = append(keys, KeyOf(func(ctx context.Context) { read(ctx) }))
 	}
-	return recorder.keys
-}
-
-type keyRecorder struct {
-	context.Context
-	keys []any
-}
-
-func (r *keyRecorder) Value(key any) any {
-	r.keys = append(r.keys, key)
-	return nil
+	return keys
 }
 
 func (m masked) Value(key any) any {
