@@ -35,11 +35,11 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 			return head != ""
 		}
 	}
-	head, err := s.findLane(ctx, &p, opts.Details)
+	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
 	if err != nil {
 		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
 	}
-	if head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
+	if unaffected || head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
 		return false, false, nil // the usual case takes one round trip
 	}
 	if how.Check && head != "" && head != p.Key.MessageID && opts.IDs != delivery.IDsChanged { // saves a transaction

@@ -37,6 +37,7 @@ type Store struct {
 	stored      queues
 	subscribed  listeners
 	pollers     pollers
+	lookups     lookupGroups
 	formerNames sync.Map // consumer to former name, while rows with that name remain
 	renames     sync.Map // consumer to former name
 	optional    optionalFeatures

@@ -90,6 +90,20 @@ SELECT COALESCE(({head}), ''),
        CASE WHEN CAST($2 AS BINARY) = CAST($4 AS BINARY) THEN COALESCE(({keyed lane < $4} LIMIT 1), ({keyed lane > $4} LIMIT 1))
             ELSE ({keyed lane = $4} LIMIT 1) END IS NOT NULL;
 
+-- Finds the ordering keys that have an unfinished row, and the message IDs that have any row, in either
+-- queue of a consumer. Returns (position, 0) for such a key and (0, position) for such an ID. Positions
+-- start at 1, and can repeat.
+--
+-- Arguments: $1 retry queue name, $2 consumer, $3 JSON array of ordering keys, $4 JSON array of IDs.
+-- name: find_stored
+SELECT g.n, 0 FROM JSON_TABLE($3, '$[*]' COLUMNS (n FOR ORDINALITY, k VARBINARY(255) PATH '$')) AS g
+WHERE COALESCE((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND lane = g.k LIMIT 1),
+               (SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $2 AND lane = g.k LIMIT 1)) IS NOT NULL
+UNION ALL
+SELECT 0, g.n FROM JSON_TABLE($4, '$[*]' COLUMNS (n FOR ORDINALITY, id VARBINARY(255) PATH '$')) AS g
+WHERE COALESCE((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = g.id LIMIT 1),
+               (SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $2 AND message_id = g.id LIMIT 1)) IS NOT NULL;
+
 -- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
 --
 -- Arguments: $1 retry queue name, $2 the topic's ordering key, $3 topic.

@@ -95,6 +95,22 @@ SELECT coalesce(({head}), ''),
             THEN coalesce(({keyed ordering_key < $4::text} LIMIT 1), ({keyed ordering_key > $4::text} LIMIT 1))
             ELSE ({keyed ordering_key >= $4::text AND ordering_key <= $4::text} LIMIT 1) END IS NOT NULL;
 
+-- Finds the ordering keys that have an unfinished row, and the message IDs that have any row, in either
+-- queue of a consumer. Returns (position, 0) for such a key and (0, position) for such an ID. Positions
+-- start at 1, and can repeat.
+--
+-- Arguments: $1 retry queue name, $2 consumer, $3 JSON array of ordering keys, $4 JSON array of IDs.
+-- name: find_stored
+SELECT g.n, 0::bigint
+FROM (VALUES ($1::text), ($2::text)) AS q(name), json_array_elements_text($3::text::json) WITH ORDINALITY AS g(key, n),
+     LATERAL (SELECT FROM inbox_stored, {by_index}
+              WHERE consumer = q.name AND ordering_key BETWEEN g.key AND g.key AND state IN ('accepted', 'leased')
+              ORDER BY ordering_key, seq LIMIT 1) AS head
+UNION ALL
+SELECT 0, g.n
+FROM (VALUES ($1::text), ($2::text)) AS q(name), json_array_elements_text($4::text::json) WITH ORDINALITY AS g(id, n),
+     LATERAL {stored_by_id s.consumer = q.name AND s.message_id BETWEEN g.id AND g.id};
+
 -- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
 --
 -- Arguments: $1 retry queue name, $2 the topic's ordering key, $3 topic.

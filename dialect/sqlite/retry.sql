@@ -89,6 +89,20 @@ SELECT coalesce(({head}), ''),
        CASE WHEN ?2 = ?4 THEN coalesce(({keyed ordering_key < ?4} LIMIT 1), ({keyed ordering_key > ?4} LIMIT 1))
             ELSE ({keyed ordering_key = ?4} LIMIT 1) END IS NOT NULL;
 
+-- Finds the ordering keys that have an unfinished row, and the message IDs that have any row, in either
+-- queue of a consumer. Returns (position, 0) for such a key and (0, position) for such an ID. Positions
+-- start at 1, and can repeat.
+--
+-- Arguments: ?1 retry queue name, ?2 consumer, ?3 JSON array of ordering keys, ?4 JSON array of IDs.
+-- name: find_stored
+SELECT g.key + 1, 0 FROM (SELECT ?1 AS name UNION ALL SELECT ?2) AS q, json_each(?3) AS g
+WHERE (SELECT seq FROM inbox_stored
+       WHERE consumer = q.name AND ordering_key = g.value AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
+       ORDER BY seq LIMIT 1) IS NOT NULL
+UNION ALL
+SELECT 0, g.key + 1 FROM (SELECT ?1 AS name UNION ALL SELECT ?2) AS q, json_each(?4) AS g
+WHERE (SELECT seq FROM inbox_stored WHERE consumer = q.name AND message_id = g.value) IS NOT NULL;
+
 -- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
 --
 -- Arguments: ?1 retry queue name, ?2 the topic's ordering key, ?3 topic.

@@ -2,6 +2,7 @@ package storetest_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"testing"
 	"time"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -28,6 +31,7 @@ func TestD8_InboxStatementsInEveryMode(t *testing.T) {
 			s.deadLetters(t)
 			s.stored(t)
 			s.purges(t)
+			s.sharedLookup(t)
 		})
 	}
 }
@@ -285,4 +289,34 @@ func (s *inboxStatements) purges(t *testing.T) {
 		return !seen && n == 0
 	}, time.Minute, time.Millisecond)
 	require.Positive(t, removed)
+}
+
+// sharedLookup runs find_stored directly, because the store hides its errors with a fallback.
+func (s *inboxStatements) sharedLookup(t *testing.T) {
+	t.Helper()
+	queries, err := s.work.Dialect().Load("retry.sql")
+	require.NoError(t, err)
+	if len(queries) == 0 { // the first release has no retry queue
+		return
+	}
+	key := hostileKey("lookup")
+	_, _, err = s.Postpone(t.Context(), inbox.Postponed{Key: key, Topic: "t", OrderingKey: hostile + "key"}, func(int) time.Duration { return time.Hour })
+	require.NoError(t, err)
+	list, err := json.Marshal([]string{"absent", hostile + "key", key.MessageID})
+	require.NoError(t, err)
+	s.do(t, func(ctx context.Context) error {
+		conn, err := s.work.StoreConn(ctx)
+		require.NoError(t, err)
+		rows, err := conn.Query(ctx, queries["find_stored"], rowformat.RetryQueue(hostile), hostile, string(list), string(list))
+		require.NoError(t, err)
+		var found [][2]int
+		require.NoError(t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
+			var row [2]int
+			err := scan(&row[0], &row[1])
+			found = append(found, row)
+			return err
+		}))
+		require.ElementsMatch(t, [][2]int{{2, 0}, {0, 3}}, found)
+		return nil
+	})
 }

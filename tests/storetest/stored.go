@@ -96,6 +96,8 @@ func Stored(t *testing.T, h StoredHarness) {
 		{"B6_FailedAcceptedMessageStaysAccepted", true, failedAcceptedMessageStaysAccepted},
 		{"B6_LaterMessagesOfItsKeyWaitBehindAFailedOne", true, laterMessagesOfItsKeyWaitBehindAFailedOne},
 		{"B6_DeliveriesArePutBehindAFailedOneOfTheirKey", true, deliveriesArePutBehindAFailedOneOfTheirKey},
+		{"B6_ConcurrentDeliveriesFindTheirStoredMessages", true, concurrentDeliveriesFindTheirStoredMessages},
+		{"B6_RecordKeyStaysUnderOneOrderingKey", true, recordKeyStaysUnderOneOrderingKey},
 		{"B6_HandledMessageLetsItsKeyGoOn", true, handledMessageLetsItsKeyGoOn},
 		{"B6_CountedAndNotKept", true, countedAndNotKept},
 		{"B6_InterruptedTryCountsForNothing", h.Features.SQL, interruptedTryCountsForNothing},

@@ -2,6 +2,7 @@ package cost_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -138,6 +140,20 @@ var inboxOperations = []operation{
 		kept, _, err := f.in.Behind(ctx, postponed(f.key(), f.id()))
 		check(err)
 		equal(false, kept)
+	}},
+	{"inbox: check several messages", func(ctx context.Context, f *fixture) {
+		keys, ids := []string{subject.topic + "-blocked-"}, []string{} // that key's backlog grows
+		for range page {
+			keys, ids = append(keys, f.id()), append(ids, f.id())
+		}
+		query := must(f.work.Dialect().Load("retry.sql"))["find_stored"]
+		rows := must(f.work.Look(ctx, query, retryQueue(subject.consumer), subject.consumer, string(must(json.Marshal(keys))), string(must(json.Marshal(ids)))))
+		check(sqlrows.Each(rows, func(scan sqlrows.Scan) error {
+			var key, id int
+			check(scan(&key, &id))
+			equal([2]int{1, 0}, [2]int{key, id})
+			return nil
+		}))
 	}},
 	{"inbox: check an ordered topic", func(ctx context.Context, f *fixture) {
 		p := postponed(f.key(), "topic")

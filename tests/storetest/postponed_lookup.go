@@ -1,0 +1,99 @@
+package storetest
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+func failedWithKey(id, orderingKey string) inbox.Postponed {
+	p := failed(id)
+	p.OrderingKey = orderingKey
+	return p
+}
+
+// routed returns the context with which a router's handler calls the store.
+func (b *storedBench) routed(ctx context.Context, details delivery.Details) context.Context {
+	details.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
+	d := &delivery.Delivery{Context: ctx, Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: b}, Subscription: ctx}}
+	return delivery.WithStoreOptions(d, details)
+}
+
+func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
+	const unusual = "É \"<\\\t\u2028😀 "
+	longest := strings.Repeat("x", inbox.MaxID)
+	for _, text := range []string{"retrying", unusual, longest, "null", "007"} {
+		b.postpone(t, b.routed(t.Context(), delivery.Details{}), failedWithKey(text, text), never)
+	}
+	accepted := parcel("accepted")
+	accepted.OrderingKey = "accepted"
+	b.take(t, accepted)
+	require.NoError(t, b.Bury(b.routed(t.Context(), delivery.Details{UUID: "dead", OrderingKey: "dead"}),
+		inbox.Dead{Consumer: consumer, MessageID: "dead", Topic: "orders", Payload: failed("dead").Payload, Error: "failed", Attempts: 1}))
+
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	check := func(id, orderingKey string, want bool) {
+		calls.Go(func() {
+			ctx := b.routed(t.Context(), delivery.Details{Queueing: delivery.Queueing{KeepIdentical: true}})
+			kept, hasCopy, err := b.postponer().Behind(ctx, failedWithKey(id, orderingKey))
+			assert.NoError(t, err)
+			assert.False(t, hasCopy)
+			assert.Equal(t, want, kept, "ID %q, ordering key %q", id, orderingKey)
+		})
+	}
+	for i, text := range []string{"retrying", unusual, longest, "null", "007", "accepted", "dead", "new"} {
+		check(fmt.Sprint("later ", i), text, text != "dead" && text != "new")
+		check(text, "", text != "accepted" && text != "new")
+	}
+}
+
+// Subscribers that order by record key and by partition must not overtake each other's stored messages.
+func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
+	const record, partition = "record", "partition"
+	for i, test := range []struct {
+		stored    []string
+		own, want string // want is the key under which the message is stored, if any
+	}{
+		{nil, record, ""},
+		{nil, partition, ""},
+		{[]string{"other record"}, record, ""},
+		{[]string{"other record"}, partition, ""},
+		{[]string{record}, record, record},
+		{[]string{record}, partition, record},
+		{[]string{partition}, record, partition},
+		{[]string{partition}, partition, partition},
+		{[]string{partition, record}, record, record},
+		{[]string{partition, record}, partition, record},
+	} {
+		for _, redelivery := range []bool{false, true} {
+			unique := func(name string) string { return fmt.Sprint(name, i, redelivery) }
+			for _, key := range test.stored {
+				b.postpone(t, t.Context(), failedWithKey(unique(key), unique(key)), never)
+			}
+			var lane delivery.Lane
+			kept, _, err := b.postponer().Behind(b.routed(t.Context(), delivery.Details{
+				RecordKeys: delivery.RecordKeys{Record: unique(record), Partition: unique(partition)},
+				Queueing:   delivery.Queueing{KeepIdentical: redelivery, Lane: &lane},
+			}), failedWithKey(unique("new"), unique(test.own)))
+			require.NoError(t, err)
+			assert.Equal(t, test.want != "", kept, "%+v", test)
+			assert.Equal(t, delivery.Lane{Empty: !kept, Merged: test.own == record && test.want == partition}, lane, "%+v", test)
+			if kept {
+				require.NoError(t, b.postponer().Retire(t.Context(), plainKey(unique(test.want))))
+				kept, _, err = b.postponer().Behind(t.Context(), failedWithKey(unique("next"), unique(test.want)))
+				require.NoError(t, err)
+				assert.True(t, kept, "the message was stored under another key: %+v", test)
+			}
+		}
+	}
+}
