@@ -35,7 +35,12 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 	return verdict, nil
 }
 
-// isUnchanged implements [delivery.Queueing.KeepIdentical]. known may be nil.
+// repeats implements [delivery.Queueing.KeepIdentical]. known may be nil.
+func (r *record) repeats(known *record, how delivery.Queueing) bool {
+	return how.KeepIdentical && r.isUnchanged(known) && (!how.OnlyAhead || known.origin.AheadOfOffset)
+}
+
+// isUnchanged reports whether r has the content of known, which may be nil.
 func (r *record) isUnchanged(known *record) bool {
 	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
 }

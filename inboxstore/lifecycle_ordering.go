@@ -29,6 +29,9 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 	}
 	opts := optionsOf(ctx)
 	how := opts.Queueing
+	if how.OnlyAhead && !s.has("find_stored") { // a custom dialect would need a transaction per message
+		how.KeepIdentical = false
+	}
 	if how.Blocked != nil {
 		*how.Blocked = func(ctx context.Context) bool {
 			head, _ := s.peekHead(ctx, p)
@@ -72,7 +75,7 @@ func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, tex
 		}
 	}
 	if how.KeepIdentical {
-		if known, err := s.readKnown(ctx, r); err != nil || r.isUnchanged(known) {
+		if known, err := s.readKnown(ctx, r); err != nil || r.repeats(known, how) {
 			return err == nil, false, err
 		}
 	}

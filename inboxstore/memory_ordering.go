@@ -33,7 +33,7 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 	known, r := m.retryingOrDead(id), newRecord(p, opts)
 	verdict, taken := r.compare(known)
 	switch head, row := m.head(p), m.rows[id]; {
-	case known != nil && (how.KeepStored || how.KeepIdentical && r.isUnchanged(known)):
+	case known != nil && (how.KeepStored || r.repeats(known, how)):
 		return true, false, nil
 	case head != "" && how.Check && !r.isUnchanged(known):
 		return false, false, delivery.ErrBlocked

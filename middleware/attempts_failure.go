@@ -325,9 +325,17 @@ func (e *executor) awaitBackoff() bool {
 
 // hold waits for delay with the delivery unacked, and returns why the wait ended. It returns by
 // e.holdUntil at the latest, so that the broker's ack timeout does not expire.
-func (e *executor) hold(delay time.Duration) holdResult {
+func (e *executor) hold(delay time.Duration) (result holdResult) {
 	if step := testStep(e.ctx); step != nil {
 		return e.holdInTest(step, delay)
+	}
+	if slot := e.slot(); slot != nil {
+		slot.Yield()
+		defer func() {
+			if result != holdInterrupted && !slot.Resume(e.ctx) {
+				result = holdInterrupted
+			}
+		}()
 	}
 	timer := time.NewTimer(min(delay, time.Until(e.holdUntil)))
 	defer timer.Stop()
@@ -342,6 +350,14 @@ func (e *executor) hold(delay time.Duration) holdResult {
 		return holdCrowded
 	}
 	return holdInterrupted
+}
+
+// slot returns the delivery's [delivery.Slot], or nil.
+func (e *executor) slot() delivery.Slot {
+	if delivery.In(e.record.Delivery.Context) != nil {
+		return nil // an in-process broker has passed on the receipt of another delivery
+	}
+	return delivery.ReceiptIn(e.ctx).Slot
 }
 
 // backoff returns the policy's backoff. Under routertest, it has no jitter.

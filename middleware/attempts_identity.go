@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -48,6 +49,29 @@ func (e *executor) probeIn(ctx context.Context) *delivery.Delivery {
 func (e *executor) newProbe(ctx context.Context) *delivery.Delivery {
 	cfg := e.cfg.InboxConfig
 	return e.record.Delivery.NewProbe(ctx, e.entered, func(msg *message.Message) { keyOf(msg, cfg) })
+}
+
+// SkipStored implements [pipeline.Attempts].
+func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		if a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+			return next(msg)
+		}
+		key := keyOf(msg, a.cfg.InboxConfig)
+		if key.MessageID == delivery.In(ctx).Entry().Key.MessageID || key.Validate() != nil { // queueIfBlocked has checked the delivered ID
+			return next(msg)
+		}
+		stored, err := a.readCopy(uow.Detach(ctx), key)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		}
+		if stored.Message == nil || !introspect.IsSavedRecord(ctx, stored.KafkaValues) {
+			return next(msg)
+		}
+		skip(msg, a.metrics, key, nil, a.cfg.Logger)
+		return nil, nil
+	}
 }
 
 // observe warns once per consumer if a middleware changes message IDs.

@@ -51,7 +51,7 @@ func (e *executor) queueIfBlocked() (kept, hasCopy bool, err error) {
 	if implicit || e.policy.OrderingKey == "" { // the application has set no ordering key
 		line = logDatabaseUnavailable
 	}
-	how.Refuse = implicit && e.record.Delivery.Hold.Unacked
+	how.Refuse = (implicit || e.record.Details.RecordKeys.Record != "") && e.record.Delivery.Hold.Unacked
 	queue := e.identifyingQueue()
 	for refused := true; refused && err == nil; {
 		err = retryLookup(e.ctx, e.policy.Ending, func(err error) {
@@ -103,7 +103,8 @@ func (e *executor) canQueue() bool {
 // message only if it is blocked, or may already be stored under a changed ID.
 func (e *executor) identifyingQueue() func(delivery.Queueing) (kept, hasCopy bool, err error) {
 	identified := sync.OnceValue(e.identified)
-	mayBeStored := e.record.Delivery.KeepIdentical && e.ids.ChangesIDs(e.record.Key.Consumer)
+	// A whole backlog may repeat, so SkipStored checks it without probes.
+	mayBeStored := e.record.Delivery.KeepIdentical && e.ids.ChangesIDs(e.record.Key.Consumer) && !delivery.ReceiptIn(e.ctx).MayRepeat
 	return func(how delivery.Queueing) (kept, hasCopy bool, err error) {
 		if how.Refuse {
 			return e.queue(e.record, how)
@@ -121,7 +122,9 @@ func (e *executor) identifyingQueue() func(delivery.Queueing) (kept, hasCopy boo
 
 // queue calls [Postponer.Behind] to store the message in the retry queue.
 func (e *executor) queue(r identity.Record, how delivery.Queueing) (kept, hasCopy bool, err error) {
-	how.KeepIdentical = r.Delivery.KeepIdentical
+	// A subscriber that orders by partition may have replaced one that orders by key.
+	how.OnlyAhead = !r.Delivery.KeepIdentical && e.ordered && r.Details.RecordKeys.Record != ""
+	how.KeepIdentical = r.Delivery.KeepIdentical || how.OnlyAhead
 	tryStore := func(with identity.Record) bool {
 		r = with
 		r.Details.Probed = r.Details.Probed || r.Delivery.Probed.Load()
@@ -298,12 +301,16 @@ func (e *executor) forceQueue(r identity.Record) (kept bool, err error) {
 // safe, because the message is already stored.
 func (e *executor) delayAck() {
 	const minPoll, maxPoll = 5 * time.Millisecond, 250 * time.Millisecond
-	if stall := delivery.ReceiptIn(e.ctx).Stall; e.blocked != nil && stall != nil && !stall() {
-		return // one waiting message is enough
+	crowded := e.policy.Crowded
+	if slot := e.slot(); e.blocked != nil && slot != nil {
+		if !slot.Stall() {
+			return // one waiting message is enough
+		}
+		crowded = nil
 	}
 	end := e.began.Add(e.record.Delivery.Hold.AckDelay)
 	for poll := minPoll; e.blocked != nil && time.Now().Before(end); poll = min(2*poll, maxPoll) {
-		if !timeutil.Sleep(e.ctx, min(poll, time.Until(end)), e.policy.Ending, e.policy.Crowded) || !e.isBlocked(end) {
+		if !timeutil.Sleep(e.ctx, min(poll, time.Until(end)), e.policy.Ending, crowded) || !e.isBlocked(end) {
 			return
 		}
 	}

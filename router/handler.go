@@ -64,7 +64,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	spec.delivers = h.servedConsumer()
 	spec.adaptRequeuer()
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
-	h.plan.byKey = spec.records || h.keyOrders.Load() == 1 // several subscriptions to a queue compete for its messages
+	h.plan.byKey = h.plan.transport.Records || h.keyOrders.Load() == 1 // several subscriptions to a queue compete for its messages
 	h.resolved.Store(true)
 	p := &h.plan
 	if p.inbox && p.formerName != "" && r.store.names != nil {

@@ -28,7 +28,7 @@ type handlerSpec struct {
 	parallelErr  error
 	delivers     string // the consumer of an inbox subscriber, known after Subscribe
 	inFlight     inFlightSetting
-	records      bool // the subscriber has called transport.OfferRecordOrder
+	recordSource string // the argument of transport.OfferRecordOrder, if the subscriber has called it
 }
 
 // execution is the mode in which a handler runs.
@@ -188,8 +188,8 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 }
 
 // ordersPartitions reports whether the application wants a failed record to block its whole partition.
-func (c SubscriberConfig) ordersPartitions(router Retry) bool {
-	return c.OrderingKey == nil && (c.Ordered == On || c.retry(router).Aside == Off)
+func (p *plan) ordersPartitions() bool {
+	return p.spec.cfg.OrderingKey == nil && (p.spec.cfg.Ordered == On || p.retry.Aside == Off)
 }
 
 // usesRecordKeys reports whether a record's key is its message's ordering key in the inbox.

@@ -42,7 +42,7 @@ func (p *plan) logFields() watermill.LogFields {
 	switch {
 	case p.transport.Records && p.spec.cfg.OrderingKey != nil:
 		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey"
-	case p.transport.Records && p.ordering == transport.Ordered && !p.spec.cfg.ordersPartitions(p.retry):
+	case p.transport.Records && p.ordering == transport.Ordered && !p.ordersPartitions():
 		fields["ordering"], fields["ordering_reason"] = "by_key", "the record's key"
 	case p.byKey && !p.transport.Records:
 		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
@@ -95,6 +95,8 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		logQueueBlocks, nil)
 	add(p.ordering == transport.Ordered && p.transport.Concurrent && !p.transport.Grouped && !p.byKey,
 		logOrderedButConcurrent, nil)
+	add(p.transport.Described && !p.transport.Records && (spec.cfg.OrderingKey != nil || p.ordersPartitions()),
+		logOrderedButConcurrent, watermill.LogFields{"remedy": "Let the subscriber's wrapper pass on the context of Subscribe, which carries the handler's ordering settings."})
 	add(p.inbox && p.ordering == transport.Ordered && p.transport.CannotRequeue() && !p.transport.Flat && !p.transport.Partitioned && spec.cfg.OrderingKey == nil,
 		logOrderingKeyMissing, nil)
 	add(p.transport.OneSubscription && spec.inFlight.parallel > 1, logParallelIgnored, nil)
@@ -136,7 +138,7 @@ func (p *plan) doubtsOrdering() bool {
 }
 
 func (p *plan) onePerPartition() bool {
-	return p.transport.Partitioned || p.transport.Records && p.spec.cfg.ordersPartitions(p.retry)
+	return p.transport.Partitioned || p.transport.Records && p.ordersPartitions()
 }
 
 func (p *plan) inFlightAdvice() watermill.LogFields {

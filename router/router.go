@@ -310,6 +310,10 @@ func (r *Router) claim(h *handler) error {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)
 		}
+		if p.transport.Records && other.plan.spec.recordSource == p.spec.recordSource {
+			return fmt.Errorf("router: the handlers %q and %q both consume %s, so each would miss the other's messages; give each handler a subscriber with its own ConsumerGroup",
+				other.plan.spec.name, p.spec.name, p.spec.recordSource)
+		}
 	}
 	r.handlers[h] = true
 	return nil

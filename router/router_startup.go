@@ -149,7 +149,7 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 
 func (s handlerSpec) inspect() transport.Traits {
 	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
-	if s.records {
+	if s.recordSource != "" {
 		traits.OrderRecords()
 	}
 	return traits

@@ -36,7 +36,8 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 // recordHold is hold for a subscriber that has called [transport.OfferRecordOrder].
 func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	p, record := &s.plan, introspect.RecordIn(msg.Context())
-	byPartition := p.onBackoff == failHold && p.spec.cfg.OrderingKey == nil
+	ownKeys := p.spec.cfg.OrderingKey != nil
+	byPartition := p.onBackoff == failHold && (!ownKeys || p.storesKeyed) // see orderedHold
 	if !byPartition && !p.usesRecordKeys() {
 		return hold
 	}
@@ -47,7 +48,10 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	if record == nil {
 		return hold
 	}
-	if hold.RecordKeys, hold.AckDelay = s.recordKeys(record), p.holdLimit(); byPartition {
+	if !ownKeys {
+		hold.RecordKeys = s.recordKeys(record)
+	}
+	if hold.AckDelay = p.holdLimit(); byPartition {
 		hold.Key = partitionKey(p.spec.topic, record.Partition)
 	}
 	return hold
@@ -164,17 +168,25 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 }
 
 // offerRecordOrder implements [transport.Handshake.OnRecordOrder].
-func (s *subscription) offerRecordOrder() transport.KeyFunc {
+func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRules) {
 	if s.request.done.Load() {
-		return nil
+		return rules
 	}
-	spec := &s.request.spec
-	if spec.records = true; spec.cfg.ordersPartitions(s.router.cfg.Retry) {
-		return func(msg *message.Message) string {
-			return strconv.Itoa(int(introspect.RecordIn(msg.Context()).Partition))
+	s.request.spec.recordSource = source
+	cfg, topic, ownKey := s.request.spec.cfg, s.request.spec.topic, s.offerKeyOrder()
+	if cfg.MessageID != nil {
+		rules.MessageID = func(msg *message.Message) string { return keyOf(msg, cfg.MessageID) }
+	}
+	if rules.KeyOf = ownKey; cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off {
+		rules.KeyOf = func(msg *message.Message) (key string) {
+			partition := partitionKey(topic, introspect.RecordIn(msg.Context()).Partition)
+			if ownKey != nil {
+				key = ownKey(msg)
+			}
+			return cmp.Or(key, partition)
 		}
 	}
-	return s.offerKeyOrder()
+	return rules
 }
 
 // warnOfChangedKey logs once if key differs from the key by which the subscriber has ordered msg.

@@ -57,6 +57,8 @@ type Queueing struct {
 	// KeepIdentical is like KeepStored, but applies only if the stored message has the same payload,
 	// or an operator has edited it.
 	KeepIdentical bool
+	// OnlyAhead limits KeepIdentical to a stored message with rowformat.Origin.AheadOfOffset.
+	OnlyAhead bool
 	// Check makes Behind return [ErrBlocked] instead of storing a blocked message, so that the caller
 	// can identify it first. Behind may ignore Check if it already stores the message unchanged.
 	Check bool

@@ -21,9 +21,19 @@ type Receipt struct {
 	MayRepeat bool
 	// Nacked is set if this process has delivered the message before.
 	Nacked bool
-	// Stall, if set, stops the message's partition until the message is acked or nacked, and frees its
-	// in-flight slot. It returns false, and does nothing, if another message has stalled the partition.
-	Stall func() bool
+	// Slot is the message's place in the subscriber's in-flight limit. It may be nil.
+	Slot Slot
+}
+
+// Slot lets other messages run while a message waits unacked.
+type Slot interface {
+	// Yield frees the slot. The message still blocks its key.
+	Yield()
+	// Resume waits for a slot after Yield. It returns false if ctx is canceled first.
+	Resume(ctx context.Context) bool
+	// Stall is like Yield, but also stops the message's partition until the message is acked or nacked.
+	// It returns false, and does nothing, if another message has stalled the partition.
+	Stall() bool
 }
 
 type receiptKey struct{}

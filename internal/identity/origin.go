@@ -23,6 +23,7 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 	if r.Details.KafkaValues = introspect.SaveKafkaValues(ctx); delivery.UnreadableIn(ctx) != nil {
 		return r
 	}
+	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
 	entry := d.Entry().Key
 	bare, _ := v.estimate(consumer, entered.Message(d.WithoutTransport(ctx)))
 	r.Details.TransportID = bare.MessageID != entry.MessageID && ValidID(entry.MessageID)

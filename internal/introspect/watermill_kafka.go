@@ -101,6 +101,12 @@ func RecordIn(ctx context.Context) *Record {
 	return r
 }
 
+// IsSavedRecord reports whether a result of [SaveKafkaValues] describes the record of [RecordIn].
+func IsSavedRecord(ctx context.Context, encoded string) bool {
+	r, saved := RecordIn(ctx), RecordIn(WithKafkaValues(context.Background(), encoded))
+	return r != nil && saved != nil && r.Partition == saved.Partition && r.Offset == saved.Offset && r.Timestamp.Equal(saved.Timestamp)
+}
+
 // WatermillRecord returns the record that watermill-kafka has put in ctx, or nil.
 func WatermillRecord(ctx context.Context) (r *Record) {
 	for _, value := range kafkaValues(ctx) {

@@ -48,6 +48,7 @@ type Stages struct {
 
 	Strict      message.HandlerMiddleware // fails a delivery that reveals a risk
 	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
+	SkipStored  message.HandlerMiddleware // see [Attempts.SkipStored]
 	Seen        message.HandlerMiddleware // skips a redelivered duplicate without a transaction
 	Transaction message.HandlerMiddleware // begins the transaction, or takes the lease
 	Inbox       message.HandlerMiddleware // inserts the inbox row, or skips a duplicate
@@ -76,6 +77,9 @@ type Attempts interface {
 	Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error)
 	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
 	StorePaused(msg *message.Message, next message.HandlerFunc) bool
+	// SkipStored is a stage inside the application's middlewares. It skips a repeated record that is
+	// retrying or dead under an ID from those middlewares.
+	SkipStored(next message.HandlerFunc) message.HandlerFunc
 }
 
 // NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig) Attempts. Package middleware
@@ -98,7 +102,7 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName), transaction...)
+	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName, s.SkipStored), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}

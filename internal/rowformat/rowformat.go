@@ -127,6 +127,9 @@ type Origin struct {
 	// KafkaValues holds the values that watermill-kafka put in the message's context, as encoded by
 	// introspect.SaveKafkaValues.
 	KafkaValues string `json:"kafka_values,omitempty"`
+	// AheadOfOffset is set if the subscriber acks records ahead of its committed offset. Even after a
+	// clean stop, the partition's next consumer can receive the message again.
+	AheadOfOffset bool `json:"ahead_of_offset,omitempty"`
 	// Invalid is the error of a message without a valid ID that is in the retry queue because its
 	// dead hook failed. Its retries do not run the handler. It is cleared when the message is dead.
 	Invalid string `json:"invalid,omitempty"`

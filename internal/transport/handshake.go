@@ -34,7 +34,7 @@ type Handshake struct {
 	// OnKeyOrder is called by [OfferKeyOrder].
 	OnKeyOrder func() KeyFunc
 	// OnRecordOrder is called by [OfferRecordOrder].
-	OnRecordOrder func() KeyFunc
+	OnRecordOrder func(source string) RecordRules
 	// MeterProvider is returned by [MeterProviderIn].
 	MeterProvider metric.MeterProvider
 	// OnDefaultInFlight is called by [ReportDefaultInFlight].

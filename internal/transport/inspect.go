@@ -23,9 +23,10 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 
 // InspectWith is like [Inspect], with the properties that the application has configured.
 func InspectWith(config public.Properties, topic string, attempts int, subscribers ...message.Subscriber) Traits {
-	layers, subscriptions := foreignLayers(subscribers)
-	layers = skipDecorators(topic, layers)
+	all, subscriptions := foreignLayers(subscribers)
+	layers := skipDecorators(topic, all)
 	t, depth := recognize(topic, layers)
+	t.PlainContext = t.PlainContext && len(layers) == len(all) // a decorator can add values
 	s := readStatement(config, topic, attempts, layers)
 	if t.Err = s.err; s.nack.value == public.NackDiscards {
 		t.warn(logNackDiscards)
@@ -62,7 +63,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 // there is none.
 func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) {
 	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
-		return Traits{Name: telemetry.TypeName(d.described()), Ordering: Unknown, PlainContext: d.described() == layers[0]}, -1
+		return Traits{Name: telemetry.TypeName(d.described()), Ordering: Unknown, Described: true, PlainContext: d.described() == layers[0]}, -1
 	}
 	names := make([]string, len(layers))
 	for i, layer := range layers {

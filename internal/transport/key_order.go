@@ -19,13 +19,21 @@ func OfferKeyOrder(ctx context.Context) KeyFunc {
 	return nil
 }
 
+// RecordRules are a handler's settings that a subscriber of a partitioned log must obey. Both may be nil.
+type RecordRules struct {
+	// KeyOf replaces the record's key as the ordering key.
+	KeyOf KeyFunc
+	// MessageID is the application's function for message IDs. It returns "" instead of panicking.
+	MessageID func(*message.Message) string
+}
+
 // OfferRecordOrder is [OfferKeyOrder] for a subscriber of a partitioned log, whose message contexts
-// come from introspect.WithRecord. If the result is nil, the subscriber must order by the records' keys.
-func OfferRecordOrder(ctx context.Context) KeyFunc {
+// come from introspect.WithRecord. Subscriptions with the same source divide its records among them.
+func OfferRecordOrder(ctx context.Context, source string) RecordRules {
 	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnRecordOrder != nil {
-		return h.OnRecordOrder()
+		return h.OnRecordOrder(source)
 	}
-	return nil
+	return RecordRules{}
 }
 
 // OrderRecords adds the traits that follow from [OfferRecordOrder], even if a wrapper hides the subscriber.

@@ -50,6 +50,8 @@ type Traits struct {
 	Partitioned bool
 	// Records is set if the subscriber reads a partitioned log and orders by key; see [OfferRecordOrder].
 	Records bool
+	// Described is set if the subscriber embeds [Described].
+	Described bool
 	// Grouped is set if the broker keeps the order of each message group across concurrent deliveries.
 	Grouped bool
 	// OneSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens only one.

@@ -14,6 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -38,8 +39,8 @@ type SubscriberConfig struct {
 	// the ID from the record. Defaults to [DefaultMarshaler].
 	Unmarshaler Unmarshaler
 	// Options are passed to franz-go, for example [kgo.DialTLSConfig] and [kgo.SASL]. The subscriber
-	// overrides the options for topics, the group's name, rebalance callbacks, commits and offset resets.
-	// To start a new group elsewhere than at the oldest offset, pass [kgo.ConsumeStartOffset].
+	// overrides the options for topics, the group's name, rebalance callbacks and commits. It rejects
+	// options that would skip the records of a partition without a committed offset.
 	Options []kgo.Opt
 	// MeterProvider receives the lag metric. Defaults to the router's provider, or else the global provider.
 	MeterProvider metric.MeterProvider
@@ -64,16 +65,38 @@ func (c SubscriberConfig) validate() error {
 	if err != nil {
 		return err
 	}
-	if err := kgo.ValidateOpts(append(c.clientOptions(), kgo.ConsumerGroup(c.ConsumerGroup), kgo.DisableAutoCommit())...); err != nil {
+	return c.validateOptions()
+}
+
+var atStart = kgo.NewOffset().AtStart()
+
+func (c SubscriberConfig) validateOptions() error {
+	offline, cancel := context.WithCancel(context.Background())
+	cancel()
+	client, err := c.idleClient(offline)
+	if err != nil {
 		return fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
 	}
+	defer client.Close()
+	if client.OptValue(kgo.ConsumeRegex) == true {
+		return errors.New("kafka: a subscription reads one topic; remove kgo.ConsumeRegex from Options")
+	}
+	if client.OptValue(kgo.ConsumeStartOffset) != atStart || client.OptValue(kgo.ConsumeResetOffset) != atStart {
+		return errors.New("kafka: a partition without a committed offset must start at its oldest record, or a restart loses messages; " +
+			"remove kgo.ConsumeStartOffset and kgo.ConsumeResetOffset from Options, and set the group's offsets with kafka-consumer-groups --reset-offsets")
+	}
 	return nil
+}
+
+// idleClient returns a client that does not join the group.
+func (c SubscriberConfig) idleClient(ctx context.Context) (*kgo.Client, error) {
+	return kgo.NewClient(append(c.clientOptions(), kgo.ConsumerGroup(c.ConsumerGroup), kgo.ConsumeTopics(), kgo.DisableAutoCommit(), kgo.WithContext(ctx))...)
 }
 
 // clientOptions returns the defaults, followed by the application's options.
 func (c SubscriberConfig) clientOptions() []kgo.Opt {
 	return slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
-		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
+		kgo.ConsumeStartOffset(atStart), kgo.ConsumeResetOffset(atStart),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.FetchMaxBytes(4 << 20),
 		kgo.FetchMaxWait(250 * time.Millisecond), // a resumed partition waits for the current fetch
@@ -189,7 +212,8 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 		return ErrClosed
 	}
 	if len(all) == 0 {
-		return s.pingBrokers(ctx)
+		_, err := s.clusterID(ctx)
+		return err
 	}
 	for _, q := range all {
 		if m := q.member.Load(); m != nil {
@@ -201,22 +225,24 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 	return nil
 }
 
-// pingBrokers uses a client that does not join the group.
-func (s *Subscriber) pingBrokers(ctx context.Context) error {
+func (s *Subscriber) clusterID(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	client, err := kgo.NewClient(append(s.cfg.clientOptions(), kgo.ConsumerGroup(s.cfg.ConsumerGroup), kgo.ConsumeTopics(), kgo.WithContext(ctx))...)
+	client, err := s.cfg.idleClient(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer client.Close()
-	if client.OptValue(kgo.ConsumeRegex) == true {
-		return errors.New("a subscription reads one topic; remove kgo.ConsumeRegex from Options")
+	if err := client.Ping(ctx); err != nil { // tries every broker once
+		return "", fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
 	}
-	if err := client.Ping(ctx); err != nil {
-		return fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all topics
+	response, err := request.RequestWith(ctx, client)
+	if err != nil || response.ClusterID == nil {
+		return "", err
 	}
-	return nil
+	return *response.ClusterID, nil
 }
 
 // TransportProperties implements [transport.Describer].

@@ -19,16 +19,16 @@ import (
 
 // decode returns the record to schedule for fetched.
 func (q *subscription) decode(fetched *kgo.Record) *record {
-	r := &record{Record: introspect.Record{Partition: fetched.Partition, Offset: fetched.Offset, Timestamp: fetched.Timestamp, Key: bytes.Clone(fetched.Key)}}
+	r := &record{Record: describe(fetched)}
 	msg, err := q.unmarshal(fetched)
 	if err != nil {
 		r.unreadable = &delivery.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
 		msg, _ = DefaultMarshaler{}.Unmarshal(cloneRecord(fetched))
 		msg.UUID = cmp.Or(msg.UUID, r.unreadable.Position)
 	}
-	if r.orderingKey = string(r.Key); q.keyOf != nil {
+	if r.orderingKey = string(r.Key); q.rules.KeyOf != nil {
 		msg.SetContext(introspect.WithRecord(q.ctx, r.Record))
-		r.orderingKey = q.keyOf(msg)
+		r.orderingKey, r.keyed = q.rules.KeyOf(msg), err == nil
 	}
 	r.uuid, r.payload, r.metadata = msg.UUID, msg.Payload, msg.Metadata
 	r.size = len(r.Key) + len(r.uuid) + max(len(r.payload), len(fetched.Value))
@@ -46,21 +46,39 @@ func (q *subscription) retryDecoding(r *record) {
 }
 
 // unmarshal calls the unmarshaler with a copy of r, and gives the message an ID if it has none.
-func (s *Subscriber) unmarshal(r *kgo.Record) (msg *message.Message, err error) {
+func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			msg, err = nil, fmt.Errorf("the Unmarshaler panicked: %v", p)
 		}
 	}()
-	switch msg, err = s.cfg.Unmarshaler.Unmarshal(cloneRecord(r)); {
+	switch msg, err = q.cfg.Unmarshaler.Unmarshal(cloneRecord(r)); {
 	case err != nil:
 		return nil, err
 	case msg == nil:
 		return nil, errors.New("the Unmarshaler returned neither a message nor an error")
 	case msg.UUID == "":
-		msg.UUID = recordID(r)
+		q.setID(msg, r)
 	}
 	return msg, nil
+}
+
+// setID gives msg the ID of its record, unless that would displace the fallback that the application's
+// MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
+func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
+	if q.rules.MessageID == nil {
+		msg.UUID = recordID(r)
+		return
+	}
+	msg.SetContext(introspect.WithRecord(q.ctx, describe(r)))
+	fallback := q.rules.MessageID(msg)
+	if msg.UUID = recordID(r); fallback != "" && q.rules.MessageID(msg) == msg.UUID {
+		msg.UUID = ""
+	}
+}
+
+func describe(r *kgo.Record) introspect.Record {
+	return introspect.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
 }
 
 // cloneRecord returns a deep copy. A fetched record refers to its whole fetch response, which a
@@ -105,7 +123,7 @@ func encodeOriginal(r *kgo.Record) string {
 }
 
 // decodeAgain implements transport.Decoder.
-func (s *Subscriber) decodeAgain(payload []byte, encoded string) (*message.Message, error) {
+func (q *subscription) decodeAgain(payload []byte, encoded string) (*message.Message, error) {
 	var o original
 	if err := json.Unmarshal([]byte(encoded), &o); err != nil {
 		return nil, fmt.Errorf("the message does not come from a Kafka record: %w", err)
@@ -114,5 +132,5 @@ func (s *Subscriber) decodeAgain(payload []byte, encoded string) (*message.Messa
 	for _, h := range o.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(h[0]), Value: h[1]})
 	}
-	return s.unmarshal(r)
+	return q.unmarshal(r)
 }

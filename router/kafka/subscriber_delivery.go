@@ -3,7 +3,9 @@ package kafka
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,8 +36,9 @@ type subscription struct {
 	ctx    context.Context // parent of the message contexts
 	cancel context.CancelFunc
 
-	keyOf           transport.KeyFunc // nil if the records' keys are the ordering keys
-	keepsUnreadable bool              // the router stores records that cannot be decoded
+	rules           transport.RecordRules
+	cluster         string // the cluster's ID
+	keepsUnreadable bool   // the router stores records that cannot be decoded
 	suspension      *transport.Suspension
 
 	scheduler  *scheduler
@@ -47,9 +50,10 @@ type subscription struct {
 func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
 	q := &subscription{
 		Subscriber: s, topic: topic, out: make(chan *message.Message), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
-		keyOf: transport.OfferRecordOrder(ctx), keepsUnreadable: transport.OfferDecoder(ctx, s.decodeAgain),
+		rules:      transport.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
 		suspension: &transport.Suspension{Safe: true, Requeue: func(msg *message.Message) { msg.Nack() }},
 	}
+	q.keepsUnreadable = transport.OfferDecoder(ctx, q.decodeAgain)
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	if s.cfg.InFlight == 0 {
 		transport.ReportDefaultInFlight(ctx)
@@ -57,11 +61,11 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	return q
 }
 
-func (q *subscription) connect() error {
-	if err := q.pingBrokers(q.ctx); err != nil {
+func (q *subscription) connect() (err error) {
+	if q.cluster, err = q.clusterID(q.ctx); err != nil {
 		return err
 	}
-	return q.join(topicID{})
+	return q.join()
 }
 
 // run returns when the subscription has ended.
@@ -74,12 +78,11 @@ func (q *subscription) run() {
 	defer telemetry.ObserveLag(provider, q.cfg.ConsumerGroup, q.topic, func() map[int32]int64 { return q.member.Load().lag() })()
 	q.deliveries.Go(q.dispatch)
 	for {
-		deleted := q.member.Load().run()
-		if q.ctx.Err() != nil {
+		if q.member.Load().run(); q.ctx.Err() != nil {
 			break
 		}
 		// A franz-go client does not follow a topic that is recreated.
-		if err := q.join(deleted); err != nil {
+		if err := q.join(); err != nil {
 			logConsumeFailed.Log(q.logger, err, q.fields())
 			break
 		}
@@ -125,8 +128,8 @@ func (q *subscription) send(r *record) {
 	}
 	ctx, cancel := context.WithCancel(r.partition.ctx)
 	ctx = delivery.WithReceipt(introspect.WithRecord(ctx, r.Record), delivery.Receipt{
-		Unreadable: r.unreadable, Keyed: q.keyOf != nil && r.unreadable == nil, OrderingKey: r.orderingKey,
-		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Stall: func() bool { return q.scheduler.stall(r) },
+		Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
+		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot,
 	})
 	msg := message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))
 	maps.Copy(msg.Metadata, r.metadata)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -36,7 +37,6 @@ type member struct {
 	abort   context.CancelFunc // fails the client's requests
 	created chan struct{}      // closed once client and step are set
 	step    time.Duration      // maxStep, or less with a short rebalance timeout
-	deleted topicID            // the topic's previous ID, if this subscription has seen its deletion
 
 	releasing  sync.Mutex
 	committing sync.Mutex // held from reading the positions to the broker's response
@@ -52,11 +52,11 @@ type member struct {
 type assignment struct {
 	*partition
 	committed int64
-	stale     bool  // the committed offset belongs to the deleted topic
-	oldest    int64 // the partition's first offset; read only while the position is unknown
-	end       int64 // -1 if unknown
-	backlog   int64 // the end at the first fetch; earlier records may have been delivered before
-	err       error // why fetching fails
+	metadata  string // of the commit from which fetching has started
+	oldest    int64  // the partition's first offset; read only while the position is unknown
+	end       int64  // -1 if unknown
+	backlog   int64  // the end at the first fetch; earlier records may have been delivered before
+	err       error  // why fetching fails
 }
 
 // topicID is zero before Kafka 3.1.
@@ -64,12 +64,25 @@ type topicID [16]byte
 
 // commitMetadata names the topic in a commit. Most brokers store commits by the topic's name, so
 // they would apply a late commit for a deleted topic to its successor.
-func (id topicID) commitMetadata() string { return fmt.Sprintf("topic %x", id[:]) }
+func (m *member) commitMetadata() string {
+	if m.topicID == (topicID{}) {
+		return ""
+	}
+	return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:])
+}
+
+func (m *member) metadataPrefix() string { return "cluster " + m.cluster + " topic " }
+
+// isStale reports whether a commit belongs to a deleted topic. A commit from another cluster is
+// valid, because a mirroring tool has translated it. The caller holds the mutex.
+func (m *member) isStale(metadata string) bool {
+	return m.topicID != topicID{} && strings.HasPrefix(metadata, m.metadataPrefix()) && metadata != m.commitMetadata()
+}
 
 // join gives the subscription a new member.
-func (q *subscription) join(deleted topicID) error {
+func (q *subscription) join() error {
 	ctx, abort := context.WithCancel(context.Background())
-	m := &member{subscription: q, abort: abort, created: make(chan struct{}), deleted: deleted, assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
+	m := &member{subscription: q, abort: abort, created: make(chan struct{}), assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
 	client, err := kgo.NewClient(append(q.cfg.clientOptions(),
 		kgo.WithContext(ctx), kgo.ConsumerGroup(q.cfg.ConsumerGroup), kgo.ConsumeTopics(q.topic),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
@@ -88,9 +101,8 @@ func (q *subscription) join(deleted topicID) error {
 	return nil
 }
 
-// run consumes until the subscription ends or the topic is deleted, and then leaves the group. It
-// returns the topic's last known ID.
-func (m *member) run() topicID {
+// run consumes until the subscription ends or the topic is deleted, and then leaves the group.
+func (m *member) run() {
 	ctx, cancel := context.WithCancel(m.ctx)
 	var background sync.WaitGroup
 	background.Go(func() {
@@ -103,14 +115,13 @@ func (m *member) run() topicID {
 			m.monitor(ctx)
 		}
 	})
-	exists := m.fetch()
+	m.fetch()
 	cancel()
 	defer m.abort()
 	defer time.AfterFunc(maxStep, m.abort).Stop() // the brokers may be unavailable
-	m.release(slices.Collect(maps.Keys(m.assignments())), 0, exists)
+	m.release(slices.Collect(maps.Keys(m.assignments())), 0, true)
 	m.client.CloseAllowingRebalance()
 	background.Wait()
-	return cmp.Or(m.topicID, m.deleted)
 }
 
 func (m *member) assignments() map[int32]*assignment {
@@ -145,9 +156,13 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 	defer m.mu.Unlock()
 	for _, topic := range response.Topics {
 		for _, p := range topic.Partitions {
-			if a := m.assigned[p.Partition]; a != nil && p.ErrorCode == 0 {
-				a.committed = p.Offset
-				a.stale = m.deleted != topicID{} && p.Metadata != nil && *p.Metadata == m.deleted.commitMetadata()
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil { // franz-go would ignore the partition until the next rebalance
+				return fmt.Errorf("read the offset of partition %d: %w", p.Partition, err)
+			}
+			if a := m.assigned[p.Partition]; a != nil {
+				if a.committed = p.Offset; p.Metadata != nil {
+					a.metadata = *p.Metadata
+				}
 				m.scheduler.seek(a.partition, kgo.EpochOffset{Epoch: -1, Offset: p.Offset})
 			}
 		}
@@ -232,7 +247,7 @@ func (m *member) commit(ctx context.Context) {
 			positions[number] = position
 		}
 	}
-	metadata := m.topicID.commitMetadata()
+	metadata := m.commitMetadata()
 	m.mu.Unlock()
 	if len(positions) == 0 {
 		return
@@ -252,9 +267,8 @@ func (m *member) commit(ctx context.Context) {
 
 // Fetching
 
-// fetch passes records to the scheduler until the subscription ends. It returns false as soon as the
-// topic is deleted.
-func (m *member) fetch() (exists bool) {
+// fetch passes records to the scheduler until the subscription ends or the topic is deleted.
+func (m *member) fetch() {
 	for m.ctx.Err() == nil {
 		switch {
 		case m.suspension.Active():
@@ -266,10 +280,9 @@ func (m *member) fetch() (exists bool) {
 		case !m.scheduler.needsRecords():
 			timeutil.Sleep(m.ctx, pauses.Tick, m.scheduler.drained)
 		case !m.poll():
-			return false
+			return
 		}
 	}
-	return true
 }
 
 // fetched holds the polled records of one partition.
@@ -285,7 +298,7 @@ func (m *member) poll() (exists bool) {
 	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
 		for _, topic := range fetch.Topics {
 			for _, p := range topic.Partitions {
-				if errors.Is(p.Err, kerr.UnknownTopicID) {
+				if errors.Is(p.Err, kerr.UnknownTopicID) && m.isDeleted(cmp.Or(m.topicID, topic.TopicID)) {
 					m.client.AllowRebalance()
 					logTopicDeleted.Log(logline.OrDefault(m.logger), p.Err, m.fields())
 					return false
@@ -306,25 +319,37 @@ func (m *member) poll() (exists bool) {
 	return true
 }
 
+// isDeleted confirms a deletion. A broker also denies a topic's ID until it has learned of the topic.
+func (m *member) isDeleted(id topicID) bool {
+	ctx, cancel := context.WithTimeout(m.ctx, m.step)
+	defer cancel()
+	current, err := findTopic(ctx, m.client, m.topic)
+	return errors.Is(err, kerr.UnknownTopicOrPartition) || err == nil && current != id
+}
+
 // receive notes the state of a polled partition. It returns nil if the records must be ignored.
 func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	var truncated *kgo.ErrDataLoss
 	err := p.Err
 	m.mu.Lock()
-	m.topicID = cmp.Or(id, m.topicID)
+	m.topicID = cmp.Or(m.topicID, id)
 	a := m.assigned[p.Partition]
 	if a != nil && len(p.Records) > 0 {
 		a.end, a.backlog = p.LastStableOffset, cmp.Or(a.backlog, p.HighWatermark)
-		if a.stale && id != m.deleted {
+		if m.isStale(a.metadata) {
 			err, p.Records = kerr.OffsetOutOfRange, nil
 		}
 	}
 	m.mu.Unlock()
 	switch {
+	case a == nil && errors.As(err, &truncated):
+		logOutOfRange.Log(logline.OrDefault(m.logger), err, m.fields().Add(watermill.LogFields{"partition": p.Partition}))
+		return nil
 	case a == nil:
 		return nil // monitor reports the errors of the whole topic
 	case errors.As(err, &truncated):
-		m.seek(p.Partition, a, truncated.ResetTo, err)
+		// The error can stem from an earlier assignment, so it must not move the position forward.
+		m.seek(p.Partition, a, min(truncated.ResetTo, max(m.scheduler.position(a.partition).Offset, 0)), err)
 		err = nil
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		err = m.seekOldest(p.Partition, a)
@@ -360,7 +385,7 @@ func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
 	m.client.SetOffsets(map[string]map[int32]kgo.EpochOffset{m.topic: {number: to}})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	a.stale, a.backlog = false, 0
+	a.metadata, a.committed, a.backlog = "", -1, 0
 }
 
 func (m *member) schedule(batch fetched) {
@@ -386,7 +411,7 @@ func (m *member) schedule(batch fetched) {
 func (m *member) monitor(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxStep)
 	defer cancel()
-	if err := checkTopic(ctx, m.client, m.topic); err != nil {
+	if _, err := findTopic(ctx, m.client, m.topic); err != nil {
 		m.logFailure(err)
 		return
 	}
@@ -433,7 +458,8 @@ func (m *member) ping(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return checkTopic(ctx, m.client, m.topic)
+	_, err = findTopic(ctx, m.client, m.topic)
+	return err
 }
 
 func (m *member) logFailure(err error) {

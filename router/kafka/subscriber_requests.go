@@ -10,18 +10,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// checkTopic returns an error unless a broker answers and the topic exists.
-func checkTopic(ctx context.Context, client *kgo.Client, topic string) error {
+// findTopic returns the topic's ID. It fails unless a broker answers and the topic exists.
+func findTopic(ctx context.Context, client *kgo.Client, topic string) (id topicID, err error) {
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	response, err := request.RequestWith(ctx, client)
 	if err != nil {
-		return fmt.Errorf("no broker answers: %w", err)
+		return id, fmt.Errorf("no broker answers: %w", err)
 	}
 	for _, t := range response.Topics {
-		err = cmp.Or(err, kerr.ErrorForCode(t.ErrorCode))
+		id, err = t.TopicID, kerr.ErrorForCode(t.ErrorCode)
 	}
-	return err
+	return id, err
 }
 
 // These timestamps select an offset in a ListOffsets request.

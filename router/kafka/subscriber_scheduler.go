@@ -34,6 +34,7 @@ type scheduler struct {
 	mu       sync.Mutex
 	keys     transport.KeyQueues[*record]
 	ready    oldestFirst // records that wait only for an in-flight slot
+	resuming []*slot     // deliveries that get the next free slots
 	running  int
 	arrivals uint64
 }
@@ -52,7 +53,7 @@ type partition struct {
 	bytes      int
 	running    int
 	full       bool
-	stalledBy  *record   // see delivery.Receipt.Stall
+	stalledBy  *slot
 	parked     []*record // records that are ready once the stall ends
 }
 
@@ -64,16 +65,25 @@ type record struct {
 	metadata    message.Metadata
 	unreadable  *delivery.Unreadable
 	orderingKey string
+	keyed       bool // orderingKey comes from the router, for the decoded message
 	size        int
 	mayRepeat   bool
 	nacks       int
 	partition   *partition
 
 	// The scheduler's mutex guards the remaining fields.
-	arrival   uint64
-	position  kgo.EpochOffset // fetching from here delivers the record again
-	element   *list.Element
-	delivered bool
+	arrival  uint64
+	position kgo.EpochOffset // fetching from here delivers the record again
+	element  *list.Element
+	slot     *slot // nil unless the record is delivered
+}
+
+// slot implements [delivery.Slot] for one delivery of a record.
+type slot struct {
+	*scheduler
+	record  *record
+	held    bool
+	granted chan struct{} // see Resume
 }
 
 func newScheduler(inFlight int) *scheduler {
@@ -169,9 +179,8 @@ func (s *scheduler) start() *record {
 			p.parked = append(p.parked, r)
 			continue
 		}
-		r.delivered = true
-		r.partition.running++
-		s.running++
+		r.slot = &slot{scheduler: s, record: r}
+		r.slot.take()
 		return r
 	}
 	return nil
@@ -208,16 +217,49 @@ func (s *scheduler) retry(r *record) {
 	s.enqueue(r)
 }
 
-// stall implements [delivery.Receipt.Stall].
-func (s *scheduler) stall(r *record) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	p := r.partition
-	if p.stalledBy != nil || !r.delivered || p.isStopped() {
+// Yield implements [delivery.Slot].
+func (l *slot) Yield() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.release()
+}
+
+// Resume implements [delivery.Slot].
+func (l *slot) Resume(ctx context.Context) bool {
+	select {
+	case <-l.request():
+		return true
+	case <-l.record.partition.stopped:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+func (l *slot) request() (granted <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if slices.Contains(l.resuming, l) { // the parts of a split message share their slot
+		return l.granted
+	}
+	if l.granted = make(chan struct{}); l.held || l.record.slot != l {
+		close(l.granted)
+	} else if !l.record.partition.isStopped() {
+		l.resuming = append(l.resuming, l)
+		l.grant()
+	}
+	return l.granted
+}
+
+// Stall implements [delivery.Slot].
+func (l *slot) Stall() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.record.partition
+	if p.stalledBy != nil || l.record.slot != l || p.isStopped() {
 		return false
 	}
-	p.stalledBy = r
-	s.releaseSlot(p)
+	p.stalledBy = l
+	l.release()
 	return true
 }
 
@@ -233,9 +275,10 @@ func (s *scheduler) stop(p *partition) {
 		p.setFull(false)
 	}
 	s.ready = slices.DeleteFunc(s.ready, func(r *record) bool { return r.partition == p })
+	s.resuming = slices.DeleteFunc(s.resuming, func(l *slot) bool { return l.record.partition == p })
 	heap.Init(&s.ready)
 	for e := p.unfinished.Front(); e != nil; e = e.Next() {
-		if r := e.Value.(*record); !r.delivered {
+		if r := e.Value.(*record); r.slot == nil {
 			s.releaseKey(r)
 		}
 	}
@@ -258,23 +301,45 @@ func (s *scheduler) releaseKey(r *record) {
 }
 
 func (s *scheduler) endDelivery(r *record) {
-	p := r.partition
-	if r.delivered = false; p.stalledBy != r {
-		s.releaseSlot(p)
-		return
+	if i := slices.Index(s.resuming, r.slot); i >= 0 {
+		s.resuming = slices.Delete(s.resuming, i, i+1)
 	}
-	for _, parked := range p.parked {
-		s.enqueue(parked)
+	r.slot.release()
+	if p := r.partition; p.stalledBy == r.slot {
+		for _, parked := range p.parked {
+			s.enqueue(parked)
+		}
+		p.stalledBy, p.parked = nil, nil
 	}
-	p.stalledBy, p.parked = nil, nil
+	r.slot = nil
 }
 
-func (s *scheduler) releaseSlot(p *partition) {
-	s.running--
+func (l *slot) take() {
+	l.held = true
+	l.running++
+	l.record.partition.running++
+}
+
+func (l *slot) release() {
+	if !l.held {
+		return
+	}
+	l.held = false
+	l.running--
+	p := l.record.partition
 	if p.running--; p.running == 0 && p.isStopped() {
 		close(p.idle)
 	}
-	signal(s.startable)
+	l.grant()
+	signal(l.startable)
+}
+
+func (s *scheduler) grant() {
+	if len(s.resuming) > 0 && s.running < s.inFlight {
+		s.resuming[0].take()
+		close(s.resuming[0].granted)
+		s.resuming = slices.Delete(s.resuming, 0, 1)
+	}
 }
 
 func signal(c chan<- struct{}) {

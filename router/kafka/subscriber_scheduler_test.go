@@ -79,7 +79,7 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 			case op < 39:
 				withAny(in(running), func(r *record) {
 					first := !stalled(r.partition) && !r.partition.isStopped()
-					if require.Equal(t, first, s.stall(r)); first {
+					if require.Equal(t, first, r.slot.Stall()); first {
 						states[r] = stalling
 					}
 				})
@@ -95,6 +95,26 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestB16_YieldedSlotIsRegainedWithinTheLimit(t *testing.T) {
+	s, p := newScheduler(1), newPartition(t.Context(), func(bool) {})
+	for offset, key := range []string{"a", "a", "b", "c"} {
+		addRecord(s, p, int64(offset), key, 1)
+	}
+	a := s.start()
+	a.slot.Yield()
+	b := s.start()
+	require.Equal(t, "b", b.orderingKey)
+	granted := a.slot.request()
+	require.False(t, a.slot.held)
+	s.finish(b)
+	<-granted
+	require.Nil(t, s.start())
+
+	a.slot.Yield()
+	s.stop(p)
+	require.False(t, a.slot.Resume(t.Context()))
 }
 
 func TestB16_PartitionIsFullAtEitherLimit(t *testing.T) {
@@ -134,12 +154,15 @@ func TestStoredFormats(t *testing.T) {
 func TestInvalidSubscriberConfig(t *testing.T) {
 	brokers := []string{"127.0.0.1:1"}
 	for want, cfg := range map[string]SubscriberConfig{
-		"Brokers is empty":       {ConsumerGroup: "g"},
-		"Brokers[0]":             {Brokers: []string{"127.0.0.1:1,127.0.0.1:2"}, ConsumerGroup: "g"},
-		"ConsumerGroup is empty": {Brokers: brokers},
-		"InFlight must be":       {Brokers: brokers, ConsumerGroup: "g", InFlight: -1},
-		"Options[0] is nil":      {Brokers: brokers, ConsumerGroup: "g", Options: []kgo.Opt{nil}},
-		"Options are invalid":    {Brokers: brokers, ConsumerGroup: "g", Options: []kgo.Opt{kgo.GreedyAutoCommit()}},
+		"Brokers is empty":              {ConsumerGroup: "g"},
+		"Brokers[0]":                    {Brokers: []string{"127.0.0.1:1,127.0.0.1:2"}, ConsumerGroup: "g"},
+		"ConsumerGroup is empty":        {Brokers: brokers},
+		"InFlight must be":              {Brokers: brokers, ConsumerGroup: "g", InFlight: -1},
+		"remove kgo.ConsumeRegex":       {Brokers: brokers, ConsumerGroup: "g", Options: []kgo.Opt{kgo.ConsumeRegex()}},
+		"remove kgo.ConsumeStartOffset": {Brokers: brokers, ConsumerGroup: "g", Options: []kgo.Opt{kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd())}},
+		"and kgo.ConsumeResetOffset":    {Brokers: brokers, ConsumerGroup: "g", Options: []kgo.Opt{kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())}},
+		"Options[0] is nil":             {Brokers: brokers, ConsumerGroup: "g", Options: []kgo.Opt{nil}},
+		"Options are invalid":           {Brokers: brokers, ConsumerGroup: "g", Options: []kgo.Opt{kgo.GreedyAutoCommit()}},
 	} {
 		_, err := NewSubscriber(cfg, nil)
 		require.ErrorContains(t, err, want)

@@ -83,14 +83,11 @@ func (s *service) subscribe(subscriber message.Subscriber) <-chan *message.Messa
 
 // run starts a replica, whose failed messages wait for [service.retryNow].
 func (s *service) run(subscriber message.Subscriber, handle message.NoPublishHandlerFunc) (stop func()) {
-	s.reader = metric.NewManualReader()
-	r, err := router.New(router.Config{
-		Inbox: s.store, EnableOutbox: router.Off, Strict: true, MeterProvider: metric.NewMeterProvider(metric.WithReader(s.reader)),
-		AcceptWarnings: []string{"database_can_lose_messages"},
-		Retry:          router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}},
-	}, s.log)
-	require.NoError(s.t, err)
-	r.AddConsumerHandler("c", s.Name, subscriber, func(msg *message.Message) error {
+	return s.start(router.Config{Strict: true}, func(r *router.Router) { r.AddConsumerHandler("c", s.Name, subscriber, s.recording(handle)) })
+}
+
+func (s *service) recording(handle message.NoPublishHandlerFunc) message.NoPublishHandlerFunc {
+	return func(msg *message.Message) error {
 		if err := handle(msg); err != nil {
 			return err
 		}
@@ -98,7 +95,25 @@ func (s *service) run(subscriber message.Subscriber, handle message.NoPublishHan
 		defer s.mu.Unlock()
 		s.processed = append(s.processed, msg.UUID)
 		return nil
-	})
+	}
+}
+
+func (s *service) newRouter(cfg router.Config) *router.Router {
+	s.reader = metric.NewManualReader()
+	cfg.MeterProvider = metric.NewMeterProvider(metric.WithReader(s.reader))
+	cfg.Inbox, cfg.EnableOutbox, cfg.AcceptWarnings = s.store, router.Off, []string{"database_can_lose_messages"}
+	if cfg.Retry.Tries = 1; cfg.DeadLetter.Topic == "" {
+		cfg.Retry.Pauses = []time.Duration{time.Hour}
+	}
+	r, err := router.New(cfg, s.log)
+	require.NoError(s.t, err)
+	return r
+}
+
+// start is like run, but the caller configures the router and adds its handlers.
+func (s *service) start(cfg router.Config, add func(*router.Router)) (stop func()) {
+	r := s.newRouter(cfg)
+	add(r)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)

@@ -43,12 +43,13 @@ func TestB16_FailedMessageBlocksOnlyItsKey(t *testing.T) {
 		passing int
 		want    []string
 	}{
-		"default":     {configure(router.SubscriberConfig{}), 2, 1, byKey},
-		"Batch":       {configure(router.SubscriberConfig{Batch: 10}), 2, 1, byKey},
-		"wrapped":     {func(s message.Subscriber) message.Subscriber { return struct{ message.Subscriber }{s} }, 2, 1, byKey},
-		"hidden":      {func(s message.Subscriber) message.Subscriber { return fake.SubscriberFunc(s.Subscribe) }, 2, 1, byKey},
-		"Ordered on":  {configure(router.SubscriberConfig{Ordered: router.On}), 1, 0, []string{"a1", "a2", "b1"}},
-		"OrderingKey": {configure(router.SubscriberConfig{OrderingKey: func(m *message.Message) string { return m.UUID[1:] }}), 2, 1, []string{"a2", "a1", "b1"}},
+		"default":                  {configure(router.SubscriberConfig{}), 2, 1, byKey},
+		"Batch":                    {configure(router.SubscriberConfig{Batch: 10}), 2, 1, byKey},
+		"wrapped":                  {func(s message.Subscriber) message.Subscriber { return struct{ message.Subscriber }{s} }, 2, 1, byKey},
+		"hidden":                   {func(s message.Subscriber) message.Subscriber { return fake.SubscriberFunc(s.Subscribe) }, 2, 1, byKey},
+		"Ordered on":               {configure(router.SubscriberConfig{Ordered: router.On}), 1, 0, []string{"a1", "a2", "b1"}},
+		"OrderingKey":              {configure(router.SubscriberConfig{OrderingKey: func(m *message.Message) string { return m.UUID[1:] }}), 2, 1, []string{"a2", "a1", "b1"}},
+		"Ordered on without a key": {configure(router.SubscriberConfig{Ordered: router.On, OrderingKey: func(*message.Message) string { return "" }}), 1, 0, []string{"a1", "a2", "b1"}},
 		"Ordered off": {func(s message.Subscriber) message.Subscriber {
 			return router.Configure(router.Parallel(s, 1), router.SubscriberConfig{Ordered: router.Off})
 		}, 1, 2, []string{"a2", "b1", "a1"}},
@@ -202,8 +203,9 @@ func TestB16_PausedConsumerStaysInTheGroupAndReportsItsLag(t *testing.T) {
 	s, fetched := newService(t, kafkatest.New(t, 1)), new(fetchCounter)
 	_, err := s.store.Pause(t.Context(), inbox.Pause{Name: "c"})
 	require.NoError(t, err)
-	s.send("a1", "a2")
 	s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.WithHooks(fetched)}}), succeed)
+	s.await(func() bool { return s.lag() == 0 })
+	s.send("a1", "a2")
 	s.await(func() bool { return s.lag() == 2 })
 	require.Zero(t, fetched.Load())
 	_, err = s.store.Resume(t.Context(), "c")

@@ -175,13 +175,12 @@ func TestSubscriberPassesOptionsToFranzGo(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(cluster.Close)
 	s := withoutInbox(t, &kafkatest.Topic{Name: "t", Brokers: cluster.ListenAddrs()})
-	subscribe := func(password string, options ...kgo.Opt) error {
-		options = append(options, kgo.SASL(plain.Auth{User: "user", Pass: password}.AsMechanism()))
+	subscribe := func(password string) error {
+		options := []kgo.Opt{kgo.SASL(plain.Auth{User: "user", Pass: password}.AsMechanism())}
 		_, err := s.subscriber(kafka.SubscriberConfig{Options: options}).Subscribe(t.Context(), s.Name)
 		return err
 	}
 	require.ErrorContains(t, subscribe("wrong"), "SASL")
-	require.ErrorContains(t, subscribe("right", kgo.ConsumeRegex()), "remove kgo.ConsumeRegex")
 	require.NoError(t, subscribe("right"))
 }
 

@@ -1,0 +1,323 @@
+package kafka_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/kafka"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
+)
+
+func (s *service) stored() inboxstore.Stored {
+	stored, err := s.store.Stored(s.t.Context(), "c")
+	require.NoError(s.t, err)
+	return stored
+}
+
+// rebalance makes the group's only member join again.
+func (s *service) rebalance() {
+	before := s.log.Count("info", "kafka_partitions_assigned")
+	s.Fake.ControlKey(kmsg.Heartbeat.Int16(), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		response := request.ResponseKind().(*kmsg.HeartbeatResponse)
+		response.ErrorCode = kerr.RebalanceInProgress.Code
+		return response, nil, true
+	})
+	s.await(func() bool { return s.log.Count("info", "kafka_partitions_assigned") > before })
+}
+
+func TestB16_FailureFromWatermillKafkaLeavesTheBacklogInKafka(t *testing.T) {
+	t.Parallel()
+	s, fixed := newService(t, kafkatest.New(t, 2)), new(atomic.Bool)
+	s.send("a1")
+	stop := s.run(s.watermill(), failUntil(fixed))
+	s.awaitStored(inboxstore.Stored{Waiting: 1})
+	stop()
+	var records []*kgo.Record
+	for i := range 300 {
+		records = append(records, &kgo.Record{Key: fmt.Append(nil, i)})
+	}
+	s.Produce(t, records...)
+	s.run(s.native(), failUntil(fixed))
+	s.passOtherPartition()
+	require.Less(t, s.stored().Waiting, int64(50))
+}
+
+func TestB16_DeadMessageStaysDeadAfterARollback(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	s.send("a1", "a2")
+	stop := s.run(s.native(), func(m *message.Message) error {
+		if m.UUID == "a1" {
+			return middleware.Permanent(fixture.ErrPlanned)
+		}
+		return nil
+	})
+	s.awaitProcessed(1)
+	stop()
+	s.commit(0) // as if an earlier record of another key were unfinished
+	s.run(s.watermill(), succeed)
+	s.awaitCommitted(2)
+	require.Equal(t, []string{"a2"}, s.awaitProcessed(0))
+}
+
+func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
+	t.Parallel()
+	for name, id := range map[string]func(*message.Message) string{
+		"fallback":     func(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["ce_id"]) },
+		"CloudEventID": middleware.CloudEventID,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, cfg := newService(t, kafkatest.New(t, 1)), router.SubscriberConfig{MessageID: id}
+			s.Produce(t, &kgo.Record{Value: []byte("pay"), Headers: []kgo.RecordHeader{{Key: "ce_id", Value: []byte("1")}, {Key: "ce_source", Value: []byte("s")}}})
+			stop := s.run(router.Configure(s.watermill(), cfg), succeed)
+			s.awaitProcessed(1)
+			stop()
+			s.commit(0)
+			s.run(router.Configure(s.native(), cfg), succeed)
+			s.awaitCommitted(1)
+			require.Len(t, s.awaitProcessed(0), 1)
+		})
+	}
+}
+
+type tenantKey struct{}
+
+func withTenant(t *testing.T, s message.Subscriber) message.Subscriber {
+	s, err := message.MessageTransformSubscriberDecorator(func(m *message.Message) {
+		m.SetContext(context.WithValue(m.Context(), tenantKey{}, "acme"))
+	})(s)
+	require.NoError(t, err)
+	return s
+}
+
+func TestB16_HeldFailuresDoNotBlockOtherPartitions(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 2))
+	s.send(strings.Split("abcdefghijklmnop", "")...)
+	s.run(struct{ message.Subscriber }{withTenant(t, s.native())}, func(m *message.Message) error {
+		if m.UUID != "z1" {
+			return fixture.ErrPlanned
+		}
+		return nil
+	})
+	s.await(func() bool { return s.log.Count("info", "next_try_in") == 16 })
+	other := keyed("z1")
+	other.Partition = 1
+	s.Produce(t, other)
+	s.awaitProcessed(1)
+}
+
+func TestB16_BlockedMessageKeepsItsWrappersValues(t *testing.T) {
+	t.Parallel()
+	s, fixed := newService(t, kafkatest.New(t, 2)), new(atomic.Bool)
+	s.send("a1")
+	stop := s.run(s.native(), failUntil(fixed))
+	s.awaitCommitted(1)
+	stop()
+	s.send("a2")
+	s.run(struct{ message.Subscriber }{withTenant(t, s.native())}, failUntil(fixed))
+	s.passOtherPartition()
+	require.EqualValues(t, 1, s.stored().Waiting, "a2 is stored without its tenant")
+	fixed.Store(true)
+	s.retryNow()
+	require.Equal(t, []string{"z1", "a1", "a2"}, s.awaitProcessed(3))
+}
+
+// flaky fails once, and otherwise decodes the ordering key.
+type flaky struct{ failed atomic.Bool }
+
+func (f *flaky) Unmarshal(r *kgo.Record) (*message.Message, error) {
+	if !f.failed.Swap(true) {
+		return nil, fixture.ErrPlanned
+	}
+	msg, err := kafka.DefaultMarshaler{}.Unmarshal(r)
+	msg.Metadata["account"] = string(r.Key)
+	return msg, err
+}
+
+func TestB16_LateDecodingDoesNotFailOtherMessages(t *testing.T) {
+	t.Parallel()
+	s, letters, failed := newService(t, kafkatest.New(t, 1)), new(fake.Publisher), new(atomic.Bool)
+	nackOnce := fake.Relay(func(m *message.Message, out chan<- *message.Message) {
+		if failed.Swap(true) {
+			out <- m
+		} else {
+			m.Nack() // as after a failure to store the dead message
+		}
+	})
+	subscriber, err := nackOnce(s.subscriber(kafka.SubscriberConfig{Unmarshaler: new(flaky)}))
+	require.NoError(t, err)
+	s.send("a1")
+	s.start(router.Config{Strict: true, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: letters}}, func(r *router.Router) {
+		r.AddConsumerHandler("c", s.Name, router.Configure(subscriber, router.SubscriberConfig{OrderingKey: func(m *message.Message) string { return m.Metadata["account"] }}), s.recording(succeed))
+	})
+	s.awaitCommitted(1)
+	s.send("b1")
+	s.awaitCommitted(2)
+	require.Contains(t, s.awaitProcessed(0), "b1", "dead letters: %v", letters.IDs())
+}
+
+func TestB16_FailedOffsetFetchIsRetried(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.NewFake(t, 1))
+	s.Fake.ControlKey(kmsg.OffsetFetch.Int16(), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		response := request.ResponseKind().(*kmsg.OffsetFetchResponse)
+		response.Groups = []kmsg.OffsetFetchResponseGroup{{Group: s.Name, Topics: []kmsg.OffsetFetchResponseGroupTopic{{
+			Topic: s.Name, Partitions: []kmsg.OffsetFetchResponseGroupTopicPartition{{Offset: -1, ErrorCode: kerr.TopicAuthorizationFailed.Code}},
+		}}}}
+		return response, nil, true
+	})
+	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}})
+	s.run(subscriber, succeed)
+	s.await(func() bool { return s.lag() == 0 })
+	s.send("a1")
+	s.awaitProcessed(1)
+}
+
+func TestB16_BacklogIsNotProbed(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	s.send("a1", "a2", "a3")
+	s.start(router.Config{}, func(r *router.Router) {
+		r.AddMiddleware(changeID, (&wm.Deduplicator{Repository: new(seenKeys)}).Middleware)
+		r.AddConsumerHandler("c", s.Name, s.native(), s.recording(succeed))
+	})
+	s.awaitCommitted(3)
+	require.Len(t, s.awaitProcessed(0), 3, "stored: %+v", s.stored())
+}
+
+type seenKeys struct{ sync.Map }
+
+func (k *seenKeys) IsDuplicate(_ context.Context, key string) (bool, error) {
+	_, seen := k.LoadOrStore(key, true)
+	return seen, nil
+}
+
+func TestB16_RevocationCountsNoAttempt(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"default", "shared", "leased", "batch"} {
+		t.Run(mode, func(t *testing.T) {
+			s, started := newService(t, kafkatest.NewFake(t, 1)), new(atomic.Bool)
+			s.send("a1", "a2", "b1", "c1")
+			subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.RebalanceTimeout(2 * time.Second)}})
+			handle := func(ctx context.Context, messages []*message.Message) error {
+				if !started.Swap(true) {
+					<-ctx.Done()
+					return errors.New("rpc error: code = Canceled")
+				}
+				for _, m := range messages {
+					_ = s.recording(succeed)(m)
+				}
+				return nil
+			}
+			s.start(router.Config{Strict: true, CloseTimeout: 2 * time.Second}, func(r *router.Router) {
+				if mode == "batch" {
+					r.AddBatchHandler("c", s.Name, subscriber, router.BatchConfig{}, func(ctx context.Context, m []*message.Message) ([]*message.Message, error) {
+						return nil, handle(ctx, m)
+					})
+					return
+				}
+				cfg := map[string]router.SubscriberConfig{"shared": {Batch: 10}, "leased": {Mode: router.Leased}}[mode]
+				r.AddConsumerHandler("c", s.Name, router.Configure(subscriber, cfg), func(m *message.Message) error { return handle(m.Context(), []*message.Message{m}) })
+			})
+			s.await(started.Load)
+			s.rebalance()
+			s.awaitProcessed(4)
+			require.Zero(t, s.stored())
+		})
+	}
+}
+
+func TestB16_RetryKeepsTheValuesOfATransformDecorator(t *testing.T) {
+	t.Parallel()
+	for name, subscriber := range map[string]func(*service) message.Subscriber{"watermill": (*service).watermill, "native": (*service).native} {
+		t.Run(name, func(t *testing.T) {
+			s, tenants := newService(t, kafkatest.New(t, 1)), make(chan any, 2)
+			s.send("a1")
+			s.run(router.Configure(withTenant(t, subscriber(s)), router.SubscriberConfig{Retry: router.Retry{Pauses: []time.Duration{100 * time.Millisecond}}}), func(m *message.Message) error {
+				tenants <- m.Context().Value(tenantKey{})
+				return fixture.ErrPlanned
+			})
+			require.NotNil(t, receive(t, tenants))
+			require.NotNil(t, receive(t, tenants), "the retry has no tenant")
+		})
+	}
+}
+
+// passOtherPartition waits until the latest replica has processed and committed a record of partition 1,
+// which gives it time to mishandle the records of partition 0.
+func (s *service) passOtherPartition() {
+	before, other := s.Committed(s.t, s.Name), keyed("z1")
+	other.Partition = 1
+	s.Produce(s.t, other)
+	s.await(func() bool { return slices.Contains(s.awaitProcessed(0), "z1") && s.Committed(s.t, s.Name) > before })
+}
+
+type ownContext struct{ message.Subscriber }
+
+func (s ownContext) Subscribe(_ context.Context, topic string) (<-chan *message.Message, error) {
+	return s.Subscriber.Subscribe(context.Background(), topic)
+}
+
+func TestB16_UnsafeSetupFailsAtStartup(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
+	defer cancel()
+	r, subscriber := s.newRouter(router.Config{}), s.native()
+	r.AddConsumerHandler("billing", s.Name, subscriber, succeed)
+	r.AddConsumerHandler("shipping", s.Name, subscriber, succeed)
+	require.ErrorContains(t, r.Run(ctx), "its own ConsumerGroup")
+
+	r, subscriber = s.newRouter(router.Config{Strict: true}), s.native()
+	r.AddConsumerHandler("c", s.Name, router.Configure(ownContext{subscriber}, router.SubscriberConfig{Ordered: router.On}), succeed)
+	require.ErrorContains(t, r.Run(ctx), "pass on the context")
+}
+
+func TestB16_DeadMessageWithAChangedIDStaysDead(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	run := func(handle message.NoPublishHandlerFunc) (stop func()) {
+		return s.start(router.Config{}, func(r *router.Router) {
+			r.AddMiddleware(changeID)
+			r.AddConsumerHandler("c", s.Name, s.native(), s.recording(handle))
+		})
+	}
+	s.send("a1")
+	stop := run(func(*message.Message) error { return middleware.Permanent(fixture.ErrPlanned) })
+	s.awaitStored(inboxstore.Stored{Dead: 1})
+	stop()
+	s.commit(0)
+	s.send("a2")
+	run(succeed)
+	require.Equal(t, []string{"event-a2"}, s.awaitProcessed(1))
+	require.Equal(t, inboxstore.Stored{Dead: 1}, s.stored())
+}
+
+func changeID(next message.HandlerFunc) message.HandlerFunc {
+	return func(m *message.Message) ([]*message.Message, error) {
+		m.UUID = "event-" + string(m.Payload)
+		return next(m)
+	}
+}
