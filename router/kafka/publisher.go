@@ -1,0 +1,176 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// Publisher publishes messages to Kafka as an idempotent producer, and waits until all in-sync replicas
+// have them. It is safe for concurrent use, and the records of concurrent calls share requests.
+//
+// Errors are classified for the outbox forwarder:
+//
+//   - [outboxstore.ErrRejected]: the message is invalid or too large, or its topic name is invalid.
+//   - [outboxstore.ErrBusy]: a broker responds, but the topic or partition does not accept records.
+//   - [outboxstore.ErrUnavailable]: no broker responds, or the publisher is closed.
+type Publisher struct {
+	cfg    PublisherConfig
+	logger watermill.LoggerAdapter
+	calls  sync.WaitGroup
+	close  sync.Once
+
+	mu     sync.Mutex
+	client *kgo.Client
+	topics map[string]*semaphore.Weighted // see Publisher.send
+	closed bool
+}
+
+var _ outboxstore.EachPublisher = (*Publisher)(nil)
+
+// NewPublisher returns a publisher, which connects on first use. logger may be nil.
+func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publisher, error) {
+	if err := validateBrokers(cfg.Brokers); err != nil {
+		return nil, err
+	}
+	if cfg.Timeout = cmp.Or(cfg.Timeout, 10*time.Second); cfg.Timeout < time.Millisecond {
+		return nil, fmt.Errorf("kafka: PublisherConfig.Timeout must be at least 1ms, got %s; use 0 for the default", cfg.Timeout)
+	}
+	if cfg.Marshaler == nil {
+		cfg.Marshaler = DefaultMarshaler{}
+	}
+	if logger == nil {
+		logger = watermill.NopLogger{}
+	}
+	cfg.Brokers, cfg.Options = slices.Clone(cfg.Brokers), slices.Clone(cfg.Options)
+	client, err := cfg.newClient()
+	if err != nil {
+		return nil, err
+	}
+	return &Publisher{cfg: cfg, logger: logger, client: client, topics: map[string]*semaphore.Weighted{}}, nil
+}
+
+// Publish is like [Publisher.PublishEach], but returns the error of the first message that failed.
+func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
+	return cmp.Or(p.PublishEach(topic, messages...)...)
+}
+
+// PublishEach publishes messages and returns one error per message, which is nil if Kafka has acknowledged it.
+// A message fails after [PublisherConfig.Timeout], or when its context is canceled. Kafka may still store it.
+//
+// Messages with the same record key are sent one at a time. If one of them fails, the later ones fail without
+// being sent, so that a retry keeps their order. All other messages are sent together and fail independently.
+func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []error {
+	if !p.enter() {
+		return slices.Repeat([]error{outboxstore.Unavailable(ErrClosed)}, len(messages))
+	}
+	defer p.calls.Done()
+	publications := make([]publication, len(messages))
+	for i, msg := range messages {
+		publications[i] = p.marshal(topic, msg)
+	}
+	var chains sync.WaitGroup
+	deadline := time.Now().Add(p.cfg.Timeout)
+	for _, first := range chainByKey(publications) {
+		p.send(first, deadline)
+		if len(messages) == 1 {
+			p.finishChain(first)
+		} else {
+			chains.Go(func() { p.finishChain(first) })
+		}
+	}
+	chains.Wait()
+	return p.classify(publications)
+}
+
+// Ping returns an error unless at least one broker responds.
+func (p *Publisher) Ping(ctx context.Context) error {
+	p.mu.Lock()
+	client, closed := p.client, p.closed
+	p.mu.Unlock()
+	if closed {
+		return ErrClosed
+	}
+	// Slower requests outlive the call, because canceling them would close their connections.
+	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.cfg.Timeout)
+	// The client's own Ping tries the brokers in turn, so one broker that hangs would look like an outage.
+	brokers := append(client.DiscoveredBrokers(), client.SeedBrokers()...)
+	results := make(chan error, len(brokers))
+	var requests sync.WaitGroup
+	for _, broker := range brokers {
+		requests.Go(func() {
+			_, err := broker.Request(detached, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
+			results <- err
+		})
+	}
+	go func() {
+		requests.Wait()
+		cancel()
+	}()
+	var first error
+	for range brokers {
+		select {
+		case err := <-results:
+			if err == nil {
+				return nil
+			}
+			first = cmp.Or(first, err)
+		case <-ctx.Done():
+			first = cmp.Or(first, ctx.Err())
+		}
+	}
+	return fmt.Errorf("kafka: no broker is available: %w", first)
+}
+
+// enter registers a call that Close must wait for. It returns false if the publisher is closed.
+func (p *Publisher) enter() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.closed {
+		p.calls.Add(1)
+	}
+	return !p.closed
+}
+
+// Close waits up to [PublisherConfig.Timeout] for the calls in progress, and then closes the connections.
+// It is safe to call more than once.
+func (p *Publisher) Close() error {
+	p.close.Do(func() {
+		p.mu.Lock()
+		p.closed = true
+		closeClient := sync.OnceFunc(p.client.Close)
+		p.mu.Unlock()
+		defer time.AfterFunc(p.cfg.Timeout, closeClient).Stop()
+		p.calls.Wait()
+		closeClient()
+	})
+	return nil
+}
+
+// replaceClient replaces a client that cannot recover from cause. The records that other calls have in
+// flight are sent again.
+func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed || p.client != old {
+		return
+	}
+	old.Close() // first, because a metrics hook can serve only one client at a time
+	client, err := p.cfg.newClient()
+	if err == nil { // NewPublisher has validated the same configuration
+		p.client = client
+	}
+	p.logger.Debug("kafka: restarting the publisher's client", watermill.LogFields{"cause": errors.Join(cause, err)})
+}

@@ -1,0 +1,91 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// PublisherConfig configures a [Publisher]. Only Brokers is required.
+type PublisherConfig struct {
+	// Brokers lists the seed brokers, in the form host:port.
+	Brokers []string
+	// Marshaler encodes the messages. If a record's key is nil, the publisher sets it to the message's
+	// ordering key. An error rejects the message, unless it is classified otherwise, for example with
+	// outboxstore.Unavailable. Defaults to [DefaultMarshaler].
+	Marshaler Marshaler
+	// Timeout is how long a message waits for Kafka's acknowledgment. Keep it below the forwarder's
+	// PublishTimeout. Defaults to 10 seconds.
+	Timeout time.Duration
+	// Options configure the franz-go client, for example with TLS, SASL or compression. They override
+	// the publisher's defaults, but cannot disable idempotence or lower the required acknowledgments.
+	Options []kgo.Opt
+}
+
+// defaultMessageMaxBytes is the default of the broker setting message.max.bytes.
+const defaultMessageMaxBytes = 1<<20 + 12
+
+// newClient returns a client that has not connected yet.
+func (c PublisherConfig) newClient() (*kgo.Client, error) {
+	client, err := kgo.NewClient(slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
+		kgo.RecordPartitioner(&saramaPartitioner{}),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), // as in watermill-kafka
+		kgo.ProducerBatchMaxBytes(defaultMessageMaxBytes),
+		kgo.ProducerLinger(0),                      // callers wait for each record
+		kgo.MetadataMinAge(250 * time.Millisecond), // finds a new leader well within Timeout
+		// Without this option, records that have timed out would accumulate during an outage.
+		kgo.AllowIdempotentProduceCancellation(),
+	}, c.Options)...)
+	if err != nil { // franz-go rejects fewer acknowledgments and transactions in combination with these defaults
+		return nil, fmt.Errorf("kafka: PublisherConfig.Brokers or Options is invalid for an idempotent publisher without transactions: %w", err)
+	}
+	var errs []error
+	for _, option := range []struct {
+		name string
+		key  any
+		why  string
+	}{
+		{"DisableIdempotentWrite", kgo.DisableIdempotentWrite, "retries could duplicate and reorder records"},
+		{"ManualFlushing", kgo.ManualFlushing, "no record would be sent"},
+		{"ConsumerGroup", kgo.ConsumerGroup, "the publisher would take partitions from the subscribers"},
+	} {
+		if value := client.OptValue(option.key); value != false && value != "" {
+			errs = append(errs, fmt.Errorf("kafka: PublisherConfig.Options contains kgo.%s, so %s; remove it", option.name, option.why))
+		}
+	}
+	if len(errs) > 0 {
+		client.Close()
+		return nil, errors.Join(errs...)
+	}
+	return client, nil
+}
+
+// saramaPartitioner assigns a key to the same partition as sarama's default, which watermill-kafka uses.
+// It assigns records without a key round-robin. A sticky partitioner would keep choosing a stalled
+// partition until its batch is full.
+type saramaPartitioner struct{ next int }
+
+func (*saramaPartitioner) ForTopic(string) kgo.TopicPartitioner {
+	return &saramaPartitioner{next: rand.IntN(1 << 30)}
+}
+
+func (*saramaPartitioner) RequiresConsistency(r *kgo.Record) bool { return r.Key != nil }
+
+func (p *saramaPartitioner) Partition(r *kgo.Record, n int) int {
+	if r.Key != nil {
+		return saramaHasher(r.Key, n)
+	}
+	p.next = (p.next + 1) % n
+	return p.next
+}
+
+var saramaHasher = kgo.SaramaCompatHasher(func(key []byte) uint32 {
+	h := fnv.New32a()
+	h.Write(key)
+	return h.Sum32()
+})

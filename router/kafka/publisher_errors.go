@@ -1,0 +1,81 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+var errEarlierFailed = outboxstore.Busy(errors.New("an earlier message with the same key failed"))
+
+// outageCheckTimeout limits the ping that distinguishes an unavailable partition from an outage.
+const outageCheckTimeout = 2 * time.Second
+
+// classify returns the publications' errors, with their classes for the forwarder. Only a defect of the
+// message counts as a rejection, so a missing topic or permission never makes a message dead.
+func (p *Publisher) classify(publications []publication) []error {
+	outage := sync.OnceValue(func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), outageCheckTimeout)
+		defer cancel()
+		return p.Ping(ctx)
+	})
+	errs := make([]error, len(publications))
+	for i := range publications {
+		pub := &publications[i]
+		err := pub.err
+		switch {
+		case err == nil:
+			continue
+		case isClassified(err):
+		case rejectsBatch(err), errors.Is(err, kerr.InvalidTopicException):
+			err = outboxstore.Rejected(err)
+		case pub.msg.Context().Err() != nil: // the caller cannot wait for a ping
+			err = outboxstore.Unavailable(pub.msg.Context().Err())
+		case outage() != nil:
+			err = outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outage()))
+		case errors.Is(err, context.DeadlineExceeded):
+			err = outboxstore.Busy(fmt.Errorf("no acknowledgment within %s; check the topic's leaders and in-sync replicas: %w", p.cfg.Timeout, err))
+		default:
+			err = outboxstore.Busy(err)
+		}
+		errs[i] = fmt.Errorf("kafka: publishing message %q to topic %q: %w", pub.msg.UUID, pub.record.Topic, err)
+	}
+	return errs
+}
+
+// marshalError treats a Marshaler's error as a rejection, unless the Marshaler has classified it.
+func marshalError(err error) error {
+	if isClassified(err) {
+		return err
+	}
+	return outboxstore.Rejected(err)
+}
+
+func validatePublishTopic(topic string) error {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	if topic == "" || len(topic) > 249 || strings.TrimLeft(topic, allowed) != "" {
+		return outboxstore.Rejected(errors.New("a topic name must consist of 1 to 249 ASCII letters, digits, dots, underscores and hyphens"))
+	}
+	return nil
+}
+
+// rejectsBatch reports whether err is caused by the content of a record batch.
+func rejectsBatch(err error) bool {
+	return matchesAny(err, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage)
+}
+
+func isClassified(err error) bool {
+	return matchesAny(err, outboxstore.ErrRejected, outboxstore.ErrBusy, outboxstore.ErrUnavailable)
+}
+
+func matchesAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}

@@ -1,0 +1,163 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// publication is one message of a publish call.
+type publication struct {
+	msg    *message.Message
+	record kgo.Record
+	next   *publication // the call's next message with the same key
+	alone  bool         // whether the record must have a separate batch
+	err    error
+
+	// These fields describe the latest attempt.
+	client   *kgo.Client
+	deadline time.Time
+	result   chan error
+}
+
+func (p *Publisher) marshal(topic string, msg *message.Message) publication {
+	pub := publication{msg: msg, record: kgo.Record{Topic: topic}}
+	record, err := p.cfg.Marshaler.Marshal(topic, msg)
+	switch {
+	case err != nil:
+		pub.err = marshalError(err)
+	case record == nil:
+		pub.err = outboxstore.Rejected(errors.New("the Marshaler returned neither a record nor an error"))
+	default:
+		pub.record = *record
+		pub.record.Topic = cmp.Or(record.Topic, topic)
+		pub.record.Value = slices.Clone(record.Value) // the client can still read it after a failed call
+		pub.err = validatePublishTopic(pub.record.Topic)
+	}
+	if key := outboxstore.FromMessage(topic, msg).OrderingKey; key != "" && pub.record.Key == nil {
+		pub.record.Key = []byte(key)
+	}
+	return pub
+}
+
+// chainByKey links the publications that have the same key, and returns the start of each chain.
+func chainByKey(publications []publication) (starts []*publication) {
+	last := map[string]*publication{}
+	for i := range publications {
+		pub := &publications[i]
+		if key := string(pub.record.Key); key != "" {
+			previous := last[key]
+			if last[key] = pub; previous != nil {
+				previous.next = pub
+				continue
+			}
+		}
+		starts = append(starts, pub)
+	}
+	return starts
+}
+
+// finishChain waits for pub, which has been sent, and then publishes the rest of its chain.
+func (p *Publisher) finishChain(pub *publication) {
+	for p.await(pub); pub.next != nil; pub = pub.next {
+		if pub.err != nil {
+			pub.next.err = errEarlierFailed
+			continue
+		}
+		p.send(pub.next, time.Now().Add(p.cfg.Timeout))
+		p.await(pub.next)
+	}
+}
+
+// send passes a record to the client. Each record in flight holds one unit of its topic's semaphore. A
+// record that must be sent alone holds all units.
+func (p *Publisher) send(pub *publication, deadline time.Time) {
+	if pub.err = cmp.Or(pub.err, pub.msg.Context().Err()); pub.err != nil {
+		return
+	}
+	p.mu.Lock()
+	inFlight := p.topics[pub.record.Topic]
+	if inFlight == nil {
+		inFlight = semaphore.NewWeighted(math.MaxInt64)
+		p.topics[pub.record.Topic] = inFlight
+	}
+	pub.client = p.client
+	p.mu.Unlock()
+	units := int64(1)
+	if pub.alone {
+		units = math.MaxInt64
+	}
+	// Canceling a record fails all records of its partition, so the client gets only the deadline.
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
+	stop := context.AfterFunc(pub.msg.Context(), cancel)
+	err := inFlight.Acquire(ctx, units)
+	if stop(); err != nil {
+		cancel()
+		pub.err = err
+		return
+	}
+	record, result := pub.record, make(chan error, 1)
+	record.Context, pub.deadline, pub.result = ctx, deadline, result
+	pub.client.Produce(ctx, &record, func(_ *kgo.Record, err error) {
+		inFlight.Release(units)
+		cancel()
+		result <- err
+	})
+}
+
+// await waits for the result of a record that has been sent, and sets pub.err if it fails.
+func (p *Publisher) await(pub *publication) {
+	for pub.err == nil {
+		select {
+		case err := <-pub.result:
+			if err == nil || !p.prepareRetry(pub, err) {
+				pub.err = err
+				return
+			}
+			p.send(pub, pub.deadline)
+		case <-pub.msg.Context().Done():
+			pub.err = pub.msg.Context().Err()
+		case <-time.After(time.Until(pub.deadline)):
+			pub.err = context.DeadlineExceeded
+		}
+	}
+}
+
+// prepareRetry handles the failures that the client does not recover from, and reports whether to send
+// the record again.
+func (p *Publisher) prepareRetry(pub *publication, err error) bool {
+	switch {
+	case rejectsBatch(err): // the cause can be another record
+		shared := !pub.alone
+		pub.alone = true
+		return shared
+	case pub.client.Context().Err() != nil: // the client is closed
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return true // an older record of the partition has expired
+	case errors.Is(err, kerr.UnknownTopicID):
+		// The topic was deleted or recreated. Purging it from the client would reuse sequence numbers, and
+		// Kafka could then discard new records as duplicates.
+		p.replaceClient(pub.client, err)
+	default:
+		// The client never repeats a request for a producer ID that Kafka has denied.
+		ctx, cancel := context.WithDeadline(pub.msg.Context(), pub.deadline)
+		defer cancel()
+		if _, _, denied := pub.client.ProducerID(ctx); errors.Is(denied, err) {
+			p.replaceClient(pub.client, err)
+		}
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.client != pub.client
+}
