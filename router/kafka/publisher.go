@@ -48,6 +48,9 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	if cfg.Timeout = cmp.Or(cfg.Timeout, 10*time.Second); cfg.Timeout < time.Millisecond {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Timeout must be at least 1ms, got %s; use 0 for the default", cfg.Timeout)
 	}
+	if i := slices.Index(cfg.Options, nil); i >= 0 {
+		return nil, fmt.Errorf("kafka: PublisherConfig.Options[%d] is nil; remove it", i)
+	}
 	if cfg.Marshaler == nil {
 		cfg.Marshaler = DefaultMarshaler{}
 	}

@@ -157,6 +157,7 @@ func TestC15_InvalidPublisherInputFailsQuickly(t *testing.T) {
 	topic := kafkatest.NewFake(t, 1)
 	for want, cfg := range map[string]kafka.PublisherConfig{
 		"Timeout must be":            {Timeout: 10},
+		"Options[0] is nil":          {Options: []kgo.Opt{nil}},
 		"acks":                       {Options: []kgo.Opt{kgo.RequiredAcks(kgo.LeaderAck())}},
 		"kgo.DisableIdempotentWrite": {Options: []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()}},
 		"transaction":                {Options: []kgo.Opt{kgo.TransactionalID("id")}},
