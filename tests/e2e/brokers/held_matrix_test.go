@@ -152,7 +152,7 @@ func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 		fix()
 		s.finish()
 		assert.Equal(t, ids, s.handled(""))
-	}, "kafka", "nats", "redis")
+	}, "kafka", "kafka_native", "nats", "redis")
 }
 
 // watermill-sql keeps a failed message unacknowledged, so each new process runs the handler once during

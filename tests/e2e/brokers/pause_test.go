@@ -34,8 +34,7 @@ func TestF1_TransportsOutlastAPause(t *testing.T) {
 	})
 }
 
-// joinSQL replaces wmsqlv4.Joiner. This module cannot require that one, because its required version
-// of the library changes in a release commit.
+// joinSQL replaces wmsqlv4.Joiner, which is in a separate module.
 func joinSQL(ctx context.Context) (uow.Joined, bool) {
 	switch tx, _ := wmsql.TxFromContext(ctx); tx := tx.(type) {
 	case *wmsql.StdSQLTx:

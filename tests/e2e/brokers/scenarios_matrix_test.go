@@ -138,7 +138,7 @@ func TestB11_C7_TransportsKeepTheOrderAfterAFailure(t *testing.T) {
 		t.Run("with OrderingKey", func(t *testing.T) {
 			orderAfterAFailure(t, name, router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "order" }})
 		})
-	}, "amqp", "kafka", "nats", "rabbitmq", "redis", "sql")
+	}, "amqp", "kafka", "kafka_native", "nats", "rabbitmq", "redis", "sql")
 	// These setups include an OrderingKey. The other cloud setups have no order.
 	onTransports(t, func(t *testing.T, name string) { orderAfterAFailure(t, name, router.SubscriberConfig{}) }, "sqs_fifo", "pubsub_ordered")
 }
