@@ -310,6 +310,16 @@ linters:
             - {pkg: github.com/rabbitmq/amqp091-go, desc: "the user chooses the driver; leaves, programs and tests may"}
             - {pkg: github.com/ThreeDotsLabs/watermill-amqp, desc: "the user chooses the driver; leaves, programs and tests may"}
             - {pkg: github.com/ThreeDotsLabs/watermill-sql, desc: "the user chooses the driver; leaves, programs and tests may"}
+        franz-go-in-kafka:
+          files: ["$all", "!**/router/kafka/**", "!**/examples/**", "!**/tests/**"]
+          deny:
+            - {pkg: github.com/twmb/franz-go, desc: only the module router/kafka requires a Kafka client}
+        kafka:
+          files: ["**/router/kafka/**"]
+          deny:
+            - {pkg: github.com/twmb/franz-go/pkg/kfake, desc: tests that need a broker belong in tests/e2e/kafka}
+            - {pkg: github.com/IBM/sarama, desc: compatibility tests belong in tests/e2e/kafka}
+            - {pkg: github.com/ThreeDotsLabs/watermill-kafka, desc: compatibility tests belong in tests/e2e/kafka}
         goose-in-migrate:
           files: ["$all", "!**/migrate/**"]
           deny:

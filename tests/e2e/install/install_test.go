@@ -32,7 +32,7 @@ const (
 	release = "v0.9999.0"
 )
 
-var adapters = []string{library + "/router/rabbitmq/amqpv3", library + "/uow/entuow", library + "/uow/wmsqlv4"}
+var adapters = []string{library + "/router/kafka", library + "/router/rabbitmq/amqpv3", library + "/uow/entuow", library + "/uow/wmsqlv4"}
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
@@ -234,6 +234,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	inboxdialect "github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq/amqpv3"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/entuow"
@@ -260,6 +261,7 @@ func main() {
 	})
 	_, joined := wmsqlv4.Joiner(context.Background())
 	fmt.Println(amqpv3.Config(amqp.NewDurableQueueConfig("amqp://broker")).Connection.AmqpURI, joined, one, err)
+	fmt.Println(kafka.ErrClosed)
 }
 `)
 	s.write("store_test.go", `package main
@@ -275,6 +277,7 @@ import (
 func Example() {
 	main()
 	// Output: amqp://broker false 1 <nil>
+	// kafka: closed
 }
 
 func TestInbox(t *testing.T) {
