@@ -120,5 +120,6 @@ func redelayEncoded(metadata string, due time.Time) string {
 	if encoder.Encode(fields) != nil {
 		return ""
 	}
-	return strings.TrimSpace(out.String())
+	_, suffix := cutPayloadSuffix(metadata)
+	return strings.TrimSpace(out.String()) + suffix
 }

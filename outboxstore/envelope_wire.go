@@ -92,7 +92,7 @@ func (r *record) dest() []any {
 // envelope converts the row to an envelope. If the metadata cannot be decoded, which means that
 // another program wrote it, envelope returns an error and the envelope with empty metadata.
 func (r *record) envelope() (Envelope, error) {
-	m := message.NewMessage(r.id, r.payload)
+	m := message.NewMessage(r.id, r.exactPayload())
 	e := Envelope{
 		Topic: r.topic, Message: m, Tenant: r.tenant, IdempotencyKey: value(r.key), OrderingKey: value(r.ordering),
 		ContentType: value(r.ctype), Source: value(r.source), OccurredAt: r.occurred.UTC(), DueAt: r.due.UTC(),

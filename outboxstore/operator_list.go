@@ -126,7 +126,7 @@ func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, 
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
-	args := []any{string(f.State), f.After, f.Topic, f.Tenant, f.OrderingKey, f.Error, f.Age.Microseconds(), f.Limit, payload}
+	args := f.listArgs(payload)
 	err = s.own(ctx, func(ctx context.Context) error {
 		found = nil
 		return s.rows(ctx, "list", args, func(scan scanFunc) error {
@@ -147,6 +147,10 @@ func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, 
 		})
 	}, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 	return found, err
+}
+
+func (f Filter) listArgs(payload bool) []any {
+	return []any{string(f.State), f.After, f.Topic, f.Tenant, f.OrderingKey, f.Error, f.Age.Microseconds(), f.Limit, payload}
 }
 
 // Filter selects the rows that match all of its nonzero fields. The zero value matches all rows.

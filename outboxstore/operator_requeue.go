@@ -94,9 +94,16 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 			if dead, err := s.exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
 				return err
 			}
-			err := storage.EditStatements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
+			suffixed, err := s.suffixedMetadata(ctx, seq, m)
+			if err != nil {
+				return err
+			}
+			err = storage.EditStatements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
 				return s.exec(ctx, statement, args...)
 			}}.Apply(seq, m, text)
+			if err == nil && suffixed != "" {
+				_, err = s.exec(ctx, "edit_staged", seq, nil, text(suffixed))
+			}
 			if err != nil {
 				return err
 			}

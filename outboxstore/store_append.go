@@ -246,6 +246,9 @@ func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 		if err != nil {
 			return nil, err
 		}
+		if b.byTopic { // the outbox; the inbox records a nil payload in its row header
+			metadata += payloadSuffix(e.Message.Payload)
+		}
 		rows[n] = encodeRow(e, metadata)
 		rows[n].N = n
 	}
