@@ -61,6 +61,19 @@ func (s *session) busy(lane []*item, err error, now time.Time) {
 	s.release(lane, s.f.breakers.Defer(lane[0].outageRow(), true, now))
 }
 
+// partitionBusy is like [session.busy], but leaves the topic's breaker closed, so that the other
+// partitions continue.
+func (s *session) partitionBusy(lane []*item, err error, started, now time.Time) {
+	c, row := lane[0].claimed, lane[0].outageRow()
+	s.f.count(s.f.metrics.Unavailable, c)
+	if now.Sub(s.partitionLogged) > time.Minute {
+		s.partitionLogged = now
+		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
+	}
+	s.throttle.Failed(row, started, now)
+	s.release(lane, s.f.cfg.outage().RetryDelay(row))
+}
+
 // unavailable handles an [ErrUnavailable] failure of the first of the given rows.
 func (s *session) unavailable(lane []*item, err error, now time.Time) {
 	c := lane[0].claimed

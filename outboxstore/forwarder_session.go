@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
@@ -55,6 +56,8 @@ type session struct {
 	changed  wake       // signaled when there are outcomes to write
 	room     wake       // signaled when outcomes were written, so fewer rows are held
 	claimNow wake       // signaled to claim early, such as when a key is unblocked or the broker recovers
+
+	partitionLogged time.Time // when an unavailable partition was last logged
 }
 
 func newSession(ctx context.Context, f *Forwarder) *session {
@@ -189,6 +192,9 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	case errors.Is(err, ErrRejected):
 		s.brokerResponded()
 		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
+	case errors.Is(err, delivery.ErrPartitionUnavailable):
+		s.brokerResponded()
+		s.partitionBusy(lane, err, started, now)
 	case errors.Is(err, ErrBusy):
 		s.brokerResponded()
 		s.busy(lane, err, now)

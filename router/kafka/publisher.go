@@ -13,7 +13,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -34,7 +33,7 @@ type Publisher struct {
 
 	mu     sync.Mutex
 	client *kgo.Client
-	topics map[string]*semaphore.Weighted // see Publisher.send
+	topics map[string]*publishTopic
 	closed bool
 }
 
@@ -62,7 +61,7 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	if err != nil {
 		return nil, err
 	}
-	return &Publisher{cfg: cfg, logger: logger, client: client, topics: map[string]*semaphore.Weighted{}}, nil
+	return &Publisher{cfg: cfg, logger: logger, client: client, topics: map[string]*publishTopic{}}, nil
 }
 
 // Publish is like [Publisher.PublishEach], but returns the error of the first message that failed.

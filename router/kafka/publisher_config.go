@@ -20,7 +20,8 @@ type PublisherConfig struct {
 	// outboxstore.Unavailable. Defaults to [DefaultMarshaler].
 	Marshaler Marshaler
 	// Timeout is how long a message waits for Kafka's acknowledgment. Keep it below the forwarder's
-	// PublishTimeout. Defaults to 10 seconds.
+	// PublishTimeout. After a timeout, the messages of that partition wait only a fortieth of this time,
+	// until the partition acknowledges a record. Defaults to 10 seconds.
 	Timeout time.Duration
 	// Options configure the franz-go client, for example with TLS, SASL or compression. They override
 	// the publisher's defaults, but cannot disable idempotence or lower the required acknowledgments.
@@ -34,6 +35,7 @@ const defaultMessageMaxBytes = 1<<20 + 12
 func (c PublisherConfig) newClient() (*kgo.Client, error) {
 	client, err := kgo.NewClient(slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
 		kgo.RecordPartitioner(&saramaPartitioner{}),
+		kgo.WithHooks(partitionHook{}),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), // as in watermill-kafka
 		kgo.ProducerBatchMaxBytes(defaultMessageMaxBytes),
 		kgo.ProducerLinger(0),                      // callers wait for each record

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -41,8 +42,8 @@ func (p *Publisher) classify(publications []publication) []error {
 			err = outboxstore.Unavailable(pub.msg.Context().Err())
 		case outage() != nil:
 			err = outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outage()))
-		case errors.Is(err, context.DeadlineExceeded):
-			err = outboxstore.Busy(fmt.Errorf("no acknowledgment within %s; check the topic's leaders and in-sync replicas: %w", p.cfg.Timeout, err))
+		case errors.Is(err, context.DeadlineExceeded) && pub.partition.Load() != nil:
+			err = outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d: %w", delivery.ErrPartitionUnavailable, pub.partition.Load(), err))
 		default:
 			err = outboxstore.Busy(err)
 		}

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -25,9 +25,11 @@ type publication struct {
 	err    error
 
 	// These fields describe the latest attempt.
-	client   *kgo.Client
-	deadline time.Time
-	result   chan error
+	client    *kgo.Client
+	topic     *publishTopic
+	partition atomic.Value // an int32, or nil until the client has chosen
+	deadline  time.Time
+	result    chan error
 }
 
 func (p *Publisher) marshal(topic string, msg *message.Message) publication {
@@ -79,20 +81,13 @@ func (p *Publisher) finishChain(pub *publication) {
 	}
 }
 
-// send passes a record to the client. Each record in flight holds one unit of its topic's semaphore. A
-// record that must be sent alone holds all units.
+// send passes a record to the client.
 func (p *Publisher) send(pub *publication, deadline time.Time) {
 	if pub.err = cmp.Or(pub.err, pub.msg.Context().Err()); pub.err != nil {
 		return
 	}
-	p.mu.Lock()
-	inFlight := p.topics[pub.record.Topic]
-	if inFlight == nil {
-		inFlight = semaphore.NewWeighted(math.MaxInt64)
-		p.topics[pub.record.Topic] = inFlight
-	}
-	pub.client = p.client
-	p.mu.Unlock()
+	client, topic := p.route(pub.record.Topic)
+	pub.client, pub.topic = client, topic
 	units := int64(1)
 	if pub.alone {
 		units = math.MaxInt64
@@ -100,16 +95,19 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	// Canceling a record fails all records of its partition, so the client gets only the deadline.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
-	err := inFlight.Acquire(ctx, units)
+	err := topic.inFlight.Acquire(ctx, units)
 	if stop(); err != nil {
 		cancel()
 		pub.err = err
 		return
 	}
 	record, result := pub.record, make(chan error, 1)
-	record.Context, pub.deadline, pub.result = ctx, deadline, result
-	pub.client.Produce(ctx, &record, func(_ *kgo.Record, err error) {
-		inFlight.Release(units)
+	record.Context, pub.deadline, pub.result = withPartitionReport(ctx, pub), deadline, result
+	pub.client.Produce(ctx, &record, func(r *kgo.Record, err error) {
+		if err == nil {
+			topic.stalled.Delete(r.Partition)
+		}
+		topic.inFlight.Release(units)
 		cancel()
 		result <- err
 	})
@@ -117,7 +115,16 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 
 // await waits for the result of a record that has been sent, and sets pub.err if it fails.
 func (p *Publisher) await(pub *publication) {
+	defer func() {
+		if partition := pub.partition.Load(); partition != nil && pub.err != nil && time.Until(pub.deadline) <= 0 {
+			pub.topic.stalled.Store(partition, true)
+		}
+	}()
 	for pub.err == nil {
+		wait := time.Until(pub.deadline)
+		if _, stalled := pub.topic.stalled.Load(pub.partition.Load()); stalled {
+			wait = min(wait, p.cfg.Timeout/stalledDivisor)
+		}
 		select {
 		case err := <-pub.result:
 			if err == nil || !p.prepareRetry(pub, err) {
@@ -127,7 +134,7 @@ func (p *Publisher) await(pub *publication) {
 			p.send(pub, pub.deadline)
 		case <-pub.msg.Context().Done():
 			pub.err = pub.msg.Context().Err()
-		case <-time.After(time.Until(pub.deadline)):
+		case <-time.After(wait):
 			pub.err = context.DeadlineExceeded
 		}
 	}

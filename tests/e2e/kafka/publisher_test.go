@@ -221,9 +221,22 @@ func TestC15_UnavailablePartitionFailsOnlyItsMessages(t *testing.T) {
 	for i, want := range []error{outboxstore.ErrBusy, nil, outboxstore.ErrBusy, nil} {
 		require.ErrorIs(t, errs[i], want, i)
 	}
+	// The next message fails before the full timeout, which its context would not outlast.
+	ctx, cancel := context.WithTimeout(t.Context(), pubTimeout)
+	defer cancel()
+	retry := pubMessages("a/1")[0]
+	retry.SetContext(ctx)
+	require.ErrorContains(t, p.Publish(topic.Name, retry), "replicas of partition 0")
 	fault.Remove()
-	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1", "a/2")...))
+	pubRetry(t, p, topic, "a/1", "a/2")
 	pubRequireOrder(t, topic, "a/1", "a/2")
+}
+
+// pubRetry publishes each message until it succeeds.
+func pubRetry(t *testing.T, p *kafka.Publisher, topic *kafkatest.Topic, ids ...string) {
+	for _, msg := range pubMessages(ids...) {
+		require.Eventually(t, func() bool { return p.Publish(topic.Name, msg) == nil }, time.Minute, 10*time.Millisecond)
+	}
 }
 
 // pubRequireOrder checks the values of key a. A record that timed out may directly precede its retry.
@@ -253,8 +266,8 @@ func TestC15_RecordAfterAnUnacknowledgedAppendIsStored(t *testing.T) {
 	fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.RequestTimedOut, Count: -1})
 	require.ErrorIs(t, p.Publish(topic.Name, pubMessages("a/1")...), outboxstore.ErrBusy)
 	fault.Remove()
-	require.NoError(t, p.Publish(topic.Name, pubMessages("a/2", "a/3")...))
-	pubRequire(t, topic, "a/1", "a/2", "a/3")
+	pubRetry(t, p, topic, "a/2", "a/3")
+	pubRequireOrder(t, topic, "a/1", "a/2", "a/3")
 }
 
 func TestC15_ForwarderSurvivesAnUnavailablePartition(t *testing.T) {
@@ -267,13 +280,16 @@ func TestC15_ForwarderSurvivesAnUnavailablePartition(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: 300 * time.Millisecond})
+	pubRetry(t, p, topic, "b/0") // loads the topic's partitions
 	fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Partitions: []int32{0}, Err: kerr.NotEnoughReplicas, Count: -1})
 	add("a/1", "a/2", "a/3")
-	fixture.StartForwarder(t, store, pubOpen(t, topic, kafka.PublisherConfig{Timeout: 300 * time.Millisecond}),
-		outboxstore.ForwarderConfig{MaxRejections: 1, MinRetry: 20 * time.Millisecond, MaxPause: 50 * time.Millisecond, Poll: 20 * time.Millisecond})
+	fixture.StartForwarder(t, store, p,
+		// A backoff of the whole topic would last for MinRetry.
+		outboxstore.ForwarderConfig{MaxRejections: 1, MinRetry: time.Hour, MaxRetry: time.Hour, MaxPause: 50 * time.Millisecond, Poll: 20 * time.Millisecond})
 	require.Eventually(t, func() bool { return fault.Hits() > 3 }, time.Minute, 10*time.Millisecond)
 	add("b/1", "b/2")
-	pubRead(t, topic, 2)
+	pubRead(t, topic, 3)
 	fault.Remove()
 	fixture.RequireForwarded(t, store)
 	pubRequireOrder(t, topic, "a/1", "a/2", "a/3")
