@@ -183,7 +183,7 @@ func TestC15_RetryAfterAnAppendAddsNoDuplicate(t *testing.T) {
 		return r.(*kmsg.ProduceRequest).Acks == -1
 	}})
 	require.NoError(t, pubOpen(t, topic, kafka.PublisherConfig{}).Publish(topic.Name, pubMessages("a/1", "a/2")...))
-	assert.EqualValues(t, 1, fault.Hits())
+	assert.Equal(t, 1, fault.Hits())
 	assert.GreaterOrEqual(t, pubRead(t, topic, 1)[0].ProducerID, int64(0))
 	pubRequire(t, topic, "a/1", "a/2")
 }
