@@ -25,6 +25,14 @@ func validateBrokers(brokers []string) error {
 	return nil
 }
 
+func validateTopic(topic string) error {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	if topic == "" || len(topic) > 249 || strings.TrimLeft(topic, allowed) != "" {
+		return errors.New("a topic name must consist of 1 to 249 ASCII letters, digits, dots, underscores and hyphens")
+	}
+	return nil
+}
+
 // defaultOptions returns the options that the publisher and the subscriber share. Like watermill-kafka,
 // both let the broker create a missing topic if its configuration allows that.
 func defaultOptions(brokers []string) []kgo.Opt {

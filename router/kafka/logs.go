@@ -3,6 +3,10 @@ package kafka
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
 var (
+	logPublisherRestarted = logline.Debug{
+		Event:   "kafka_publisher_restarted",
+		Message: "The Kafka publisher has replaced its client",
+	}
 	logAssigned = logline.Info{
 		Event:   "kafka_partitions_assigned",
 		Message: "Kafka partitions were assigned",

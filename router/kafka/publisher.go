@@ -174,5 +174,5 @@ func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 	if err == nil { // NewPublisher has validated the same configuration
 		p.client = client
 	}
-	p.logger.Debug("kafka: restarting the publisher's client", watermill.LogFields{"cause": errors.Join(cause, err)})
+	logPublisherRestarted.Log(p.logger, watermill.LogFields{"cause": errors.Join(cause, err)})
 }

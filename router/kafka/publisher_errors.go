@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -58,14 +57,6 @@ func marshalError(err error) error {
 		return err
 	}
 	return outboxstore.Rejected(err)
-}
-
-func validatePublishTopic(topic string) error {
-	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-	if topic == "" || len(topic) > 249 || strings.TrimLeft(topic, allowed) != "" {
-		return outboxstore.Rejected(errors.New("a topic name must consist of 1 to 249 ASCII letters, digits, dots, underscores and hyphens"))
-	}
-	return nil
 }
 
 // rejectsBatch reports whether err is caused by the content of a record batch.

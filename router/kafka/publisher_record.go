@@ -44,7 +44,9 @@ func (p *Publisher) marshal(topic string, msg *message.Message) publication {
 		pub.record = *record
 		pub.record.Topic = cmp.Or(record.Topic, topic)
 		pub.record.Value = slices.Clone(record.Value) // the client can still read it after a failed call
-		pub.err = validatePublishTopic(pub.record.Topic)
+		if err := validateTopic(pub.record.Topic); err != nil {
+			pub.err = outboxstore.Rejected(err)
+		}
 	}
 	if key := outboxstore.FromMessage(topic, msg).OrderingKey; key != "" && pub.record.Key == nil {
 		pub.record.Key = []byte(key)

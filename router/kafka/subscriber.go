@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -145,15 +144,13 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	return s, nil
 }
 
-var topicName = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
-
 // Subscribe joins the consumer group, and consumes topic until ctx is canceled or the subscriber is
 // closed. Subscriptions to the same topic divide its partitions among them.
 //
 // Subscribe returns an error if no broker answers. Later failures are retried indefinitely.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	if !topicName.MatchString(topic) {
-		return nil, fmt.Errorf("kafka: topic %q is invalid; use 1 to 249 ASCII letters, digits, dots, underscores and hyphens", topic)
+	if err := validateTopic(topic); err != nil {
+		return nil, fmt.Errorf("kafka: subscribe to topic %q: %w", topic, err)
 	}
 	q := newSubscription(ctx, s, topic)
 	if !s.open.add(q) {
