@@ -30,6 +30,7 @@ type publication struct {
 	partition atomic.Value // an int32, or nil until the client has chosen
 	deadline  time.Time
 	result    chan error
+	abandon   context.CancelFunc // stops the client's retries, but not a request in flight
 }
 
 func (p *Publisher) marshal(topic string, msg *message.Message) publication {
@@ -94,7 +95,8 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	if pub.alone {
 		units = math.MaxInt64
 	}
-	// Canceling a record fails all records of its partition, so the client gets only the deadline.
+	// Canceling the context of Produce closes a shared connection, so it has only the deadline. The
+	// client checks the record's own context between requests.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
 	err := topic.inFlight.Acquire(ctx, units)
@@ -104,7 +106,8 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 		return
 	}
 	record, result := pub.record, make(chan error, 1)
-	record.Context, pub.deadline, pub.result = withPartitionReport(ctx, pub), deadline, result
+	record.Context, pub.abandon = context.WithCancel(withPartitionReport(ctx, pub))
+	pub.deadline, pub.result = deadline, result
 	pub.client.Produce(ctx, &record, func(r *kgo.Record, err error) {
 		if err == nil {
 			topic.stalled.Delete(r.Partition)
@@ -118,14 +121,17 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 // await waits for the result of a record that has been sent, and sets pub.err if it fails.
 func (p *Publisher) await(pub *publication) {
 	defer func() {
+		if pub.abandon != nil {
+			pub.abandon() // a late copy could follow the key's next records from another publisher
+		}
 		if partition := pub.partition.Load(); partition != nil && pub.err != nil && time.Until(pub.deadline) <= 0 {
 			pub.topic.stalled.Store(partition, true)
 		}
 	}()
-	for pub.err == nil {
+	for began := time.Now(); pub.err == nil; {
 		wait := time.Until(pub.deadline)
 		if _, stalled := pub.topic.stalled.Load(pub.partition.Load()); stalled {
-			wait = min(wait, p.cfg.Timeout/stalledDivisor)
+			wait = min(wait, p.cfg.Timeout/stalledDivisor-time.Since(began))
 		}
 		select {
 		case err := <-pub.result:
@@ -152,7 +158,7 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		return shared
 	case pub.client.Context().Err() != nil: // the client is closed
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return true // an older record of the partition has expired
+		return true // an older record of the partition has expired or was abandoned
 	case errors.Is(err, kerr.UnknownTopicID):
 		// The topic was deleted or recreated. Purging it from the client would reuse sequence numbers, and
 		// Kafka could then discard new records as duplicates.
