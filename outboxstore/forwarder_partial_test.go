@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -255,6 +256,39 @@ func TestC6_BusyTopicResumesSoon(t *testing.T) {
 			time.Sleep(45 * time.Second)
 			bad, _, _ := o.observe()
 			assert.Len(t, bad, 20, "after an outage of %s", outage)
+		})
+	}
+}
+
+func TestC15_UnavailablePartitionKeepsItsOrderWhileOthersContinue(t *testing.T) {
+	for _, keys := range []int{1, 60} {
+		synctest.Test(t, func(t *testing.T) {
+			o := newPartialOutage(t, outboxstore.Busy(delivery.ErrPartitionUnavailable))
+			cfg := outboxstore.ForwarderConfig{MaxRejections: 1}
+			for key := range keys {
+				o.add("orders", strconv.Itoa(key), fmt.Sprint("bad", key, "/1"), fmt.Sprint("bad", key, "/2"))
+			}
+			stop := o.run(cfg)
+			o.traffic("orders", time.Second, 2*time.Minute)
+			stop()
+			defer o.run(cfg)()
+			o.traffic("orders", time.Second, 2*time.Minute)
+			_, _, slowest := o.observe()
+			assert.Less(t, slowest, 5*time.Second)
+
+			o.end()
+			time.Sleep(70 * time.Second)
+			bad, _, _ := o.observe()
+			assert.Empty(t, o.dead())
+			order := map[string]string{}
+			for _, id := range bad {
+				key, n, _ := strings.Cut(id, "/")
+				order[key] += n
+			}
+			require.Len(t, order, keys)
+			for key, got := range order {
+				assert.Equal(t, "12", got, key)
+			}
 		})
 	}
 }

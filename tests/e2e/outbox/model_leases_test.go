@@ -142,6 +142,29 @@ func (m *model) requeue(t *rapid.T) {
 	m.requeued(t, dead)
 }
 
+// edit makes leased rows dead, and replaces their metadata, their payload or both.
+func (m *model) edit(t *rapid.T) {
+	_, current := m.some(t)
+	for _, row := range current {
+		row.lastError = "invalid"
+		lease := outboxstore.Lease{Seq: row.seq, Receipt: row.receipt}
+		_, err := m.store.Reject(context.Background(), []outboxstore.Rejection{{Lease: lease, Error: row.lastError, Allowed: 1}})
+		require.NoError(t, err)
+		edit := outboxstore.Edit{By: "model", Payload: rapid.SampledFrom(modelPayloads).Draw(t, "payload")}
+		if edit.Payload == nil || rapid.Bool().Draw(t, "metadata") {
+			edit.Metadata = map[string]string{"edited": "yes"}
+		}
+		changed, err := m.store.Edit(context.Background(), row.seq, edit)
+		require.NoError(t, err)
+		require.Equal(t, 1, changed.Changed)
+		if edit.Payload != nil {
+			row.payload = edit.Payload
+		}
+		m.sql(t, "DELETE FROM %s WHERE message_id = $1 AND topic <> $2", row.id, row.topic) // the original's retention ends
+		m.requeued(t, []*modelRow{row})
+	}
+}
+
 func (m *model) republish(t *rapid.T) {
 	seqs, _ := m.pick(t)
 	published := slices.DeleteFunc(m.ordered(), func(r *modelRow) bool { return r.state != outboxstore.Forwarded || !slices.Contains(seqs, r.seq) })

@@ -65,6 +65,7 @@ func checkModel(t *testing.T, db *sqlx.DB, d dialect.Dialect, past string, check
 			"crash":      m.expire,
 			"time":       m.pass,
 			"requeue":    m.requeue,
+			"edit":       m.edit,
 			"republish":  m.republish,
 			"find":       m.find,
 			"discard":    m.discard,
@@ -87,6 +88,9 @@ type model struct {
 
 var modelTopics = []string{"orders", "orders.eu", "Orders", "mail", "orders"}
 
+// modelPayloads includes nil and empty, which Kafka distinguishes.
+var modelPayloads = []message.Payload{nil, {}, {0}, []byte("text")}
+
 // modelFilter is a forwarder's topic filter, with the model's topics that it selects.
 type modelFilter struct {
 	filter storage.TopicFilter
@@ -102,6 +106,7 @@ var modelFilters = []modelFilter{
 
 type modelRow struct {
 	id, key, topic      string
+	payload             message.Payload
 	seq                 int64
 	state               outboxstore.State
 	due                 bool // of a pending row
@@ -157,7 +162,7 @@ func (m *model) envelopes(t *rapid.T) []outboxstore.Envelope {
 	batch := make([]outboxstore.Envelope, rapid.IntRange(1, 6).Draw(t, "envelopes"))
 	for i := range batch {
 		n := rapid.IntRange(0, 60).Draw(t, "id")
-		batch[i] = outboxstore.Envelope{Topic: modelTopics[n%len(modelTopics)], Message: message.NewMessage(fmt.Sprintf("m%02d", n), []byte{byte(n)})}
+		batch[i] = outboxstore.Envelope{Topic: modelTopics[n%len(modelTopics)], Message: message.NewMessage(fmt.Sprintf("m%02d", n), rapid.SampledFrom(modelPayloads).Draw(t, "payload"))}
 		if n%4 != 0 {
 			batch[i].OrderingKey = fmt.Sprint("k", n%3)
 		}
@@ -181,7 +186,7 @@ func (m *model) append(t *rapid.T) {
 		}
 		require.Equal(t, outboxstore.Enqueued, results[i].Outcome)
 		require.Greater(t, results[i].Seq, m.newest(), "a new row is the last one")
-		m.rows[id] = &modelRow{id: id, key: e.OrderingKey, topic: e.Topic, seq: results[i].Seq, state: outboxstore.Pending, due: e.DueAt.IsZero()}
+		m.rows[id] = &modelRow{id: id, key: e.OrderingKey, topic: e.Topic, payload: e.Message.Payload, seq: results[i].Seq, state: outboxstore.Pending, due: e.DueAt.IsZero()}
 	}
 }
 
@@ -243,6 +248,7 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 		row := may[c.Lease.Seq]
 		require.NotNil(t, row, "row %d may not be claimed", c.Lease.Seq)
 		require.Equal(t, row.id, c.Envelope.Message.UUID)
+		require.Equal(t, row.payload, c.Envelope.Message.Payload)
 		if row.key != "" {
 			require.Equal(t, lanes[row.key][place[row.key]], c.Lease.Seq, "key %s has a gap or is out of order", row.key)
 			place[row.key]++
