@@ -122,8 +122,7 @@ func (e *executor) identifyingQueue() func(delivery.Queueing) (kept, hasCopy boo
 
 // queue calls [Postponer.Behind] to store the message in the retry queue.
 func (e *executor) queue(r identity.Record, how delivery.Queueing) (kept, hasCopy bool, err error) {
-	// A subscriber that orders by partition may have replaced one that orders by key.
-	how.OnlyAhead = !r.Delivery.KeepIdentical && e.ordered && r.Details.RecordKeys.Record != ""
+	how.OnlyAhead = !r.Delivery.KeepIdentical && r.Delivery.Hold.Partitioned
 	how.KeepIdentical = r.Delivery.KeepIdentical || how.OnlyAhead
 	tryStore := func(with identity.Record) bool {
 		r = with

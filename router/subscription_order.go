@@ -20,7 +20,7 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 		return s.recordHold(msg)
 	}
 	p, hold := &s.plan, s.orderedHold(msg)
-	if _, partitioned := p.transport.Partition(msg.Context()); partitioned {
+	if _, hold.Partitioned = p.transport.Partition(msg.Context()); hold.Partitioned {
 		if hold.Key != "" && p.spec.cfg.OrderingKey == nil {
 			hold.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
 		}

@@ -32,6 +32,9 @@ type Hold struct {
 	// RecordKeys is set for a record that has a key, unless the application chooses the ordering keys.
 	// If Key is empty, the record's key is the message's ordering key.
 	RecordKeys RecordKeys
+	// Partitioned is set for watermill-kafka, which may have replaced a subscriber that orders by key;
+	// see [Queueing.OnlyAhead].
+	Partitioned bool
 }
 
 // RecordKeys are the two ordering keys under which a record of a partitioned topic can be stored. The

@@ -65,20 +65,36 @@ func TestB16_FailureFromWatermillKafkaLeavesTheBacklogInKafka(t *testing.T) {
 
 func TestB16_DeadMessageStaysDeadAfterARollback(t *testing.T) {
 	t.Parallel()
-	s := newService(t, kafkatest.New(t, 1))
-	s.send("a1", "a2")
-	stop := s.run(s.native(), func(m *message.Message) error {
-		if m.UUID == "a1" {
+	for name, orderingKey := range map[string]func(*message.Message) string{"default": nil, "OrderingKey": func(m *message.Message) string { return m.UUID }} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, cfg, keyless := newService(t, kafkatest.New(t, 1)), router.SubscriberConfig{OrderingKey: orderingKey}, keyed("b1")
+			keyless.Key = nil
+			s.Produce(t, keyed("a1"), keyless)
+			stop := s.run(router.Configure(s.native(), cfg), func(*message.Message) error { return middleware.Permanent(fixture.ErrPlanned) })
+			s.awaitStored(inboxstore.Stored{Dead: 2})
+			stop()
+			s.commit(0) // as if an earlier record of another key were unfinished
+			s.run(router.Configure(s.watermill(), cfg), succeed)
+			s.awaitCommitted(2)
+			require.Empty(t, s.awaitProcessed(0))
+		})
+	}
+}
+
+func TestB16_DeadMessageRunsIfItIsPublishedAgain(t *testing.T) {
+	t.Parallel()
+	s, failed := newService(t, kafkatest.New(t, 1)), new(atomic.Bool)
+	s.send("a1")
+	s.run(router.Configure(s.native(), router.SubscriberConfig{Ordered: router.On}), func(*message.Message) error {
+		if !failed.Swap(true) {
 			return middleware.Permanent(fixture.ErrPlanned)
 		}
 		return nil
 	})
-	s.awaitProcessed(1)
-	stop()
-	s.commit(0) // as if an earlier record of another key were unfinished
-	s.run(s.watermill(), succeed)
-	s.awaitCommitted(2)
-	require.Equal(t, []string{"a2"}, s.awaitProcessed(0))
+	s.awaitStored(inboxstore.Stored{Dead: 1})
+	s.send("a1", "a2")
+	require.Equal(t, "a1", s.awaitProcessed(1)[0])
 }
 
 func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
