@@ -94,7 +94,7 @@ func versions() string {
 	}
 	var text strings.Builder
 	for _, m := range info.Deps {
-		for _, path := range []string{"ThreeDotsLabs/watermill", "ThreeDotsLabs/watermill-amqp/v2", "ThreeDotsLabs/watermill-sql/v3", "lib/pq", "jackc/pgx/v5", "go-sql-driver/mysql", "rabbitmq/amqp091-go", "riverqueue/river"} {
+		for _, path := range []string{"ThreeDotsLabs/watermill", "ThreeDotsLabs/watermill-amqp/v2", "ThreeDotsLabs/watermill-sql/v3", "lib/pq", "jackc/pgx/v5", "go-sql-driver/mysql", "rabbitmq/amqp091-go", "riverqueue/river", "twmb/franz-go"} {
 			if m.Path == "github.com/"+path {
 				fmt.Fprintf(&text, ", %s %s", path[strings.Index(path, "/")+1:], m.Version)
 			}
