@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -67,7 +68,9 @@ func (s *Store) findLaneShared(ctx context.Context, p *inbox.Postponed, details 
 			ranOwn := false
 			s.lookups.run(ctx, g, func() *lookupResult {
 				if len(g.calls) > 1 {
-					return s.findStoredFor(ctx, d.Subscription, g)
+					// The values of one message could restrict the connection to its tenant's rows. The
+					// handler's retries are claimed with the subscription's values too.
+					return s.findStored(delivery.WithValuesOf(ctx, d.Subscription), g)
 				}
 				if l.id != "" {
 					return s.findStored(ctx, g)
@@ -92,15 +95,6 @@ func (s *Store) findLaneShared(ctx context.Context, p *inbox.Postponed, details 
 	}
 	head, err = s.findLane(ctx, p, *details)
 	return head, false, err
-}
-
-// findStoredFor runs findStored with the context values of the subscription, with which the handler's
-// retries are claimed too. The values of one message could restrict the connection to its tenant's rows.
-func (s *Store) findStoredFor(ctx, subscription context.Context, g *lookupGroup) *lookupResult {
-	shared, cancel := context.WithCancel(context.WithoutCancel(subscription))
-	defer cancel()
-	defer context.AfterFunc(ctx, cancel)()
-	return s.findStored(shared, g)
 }
 
 // findStored runs the shared query. It returns nil on failure, and leaves it to each call's own
@@ -194,8 +188,11 @@ func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, f
 func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *lookupResult) {
 	var result *lookupResult
 	defer func() { gs.finish(g, result) }()
-	if g.previous != nil && !g.previous.wait(ctx) {
-		return
+	if g.previous != nil {
+		if !g.previous.wait(ctx) {
+			return
+		}
+		runtime.Gosched() // let the deliveries that have already started join
 	}
 	gs.mu.Lock()
 	g.started, g.previous = true, nil

@@ -94,6 +94,7 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), MaxBatch)
 	}
 	b := &keyBatch{keys: keys, results: make([]inbox.Outcome, len(keys)), firsts: make([]inbox.First, len(keys)), slots: make(map[identity]int, len(keys))}
+	b.rows = make([]wireKey, 0, len(keys))
 	for i, key := range keys {
 		if err := key.Validate(); err != nil {
 			return nil, err

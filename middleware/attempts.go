@@ -102,10 +102,11 @@ func init() {
 }
 
 func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
+	onlyUUID := cfg.MessageID == nil && cfg.IdempotencyKey == nil
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 	a := &attemptsStage{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
-	a.ids.Functions, a.keepsPayloads = cfg.functions(), logIDReused.Rejected(cfg.Logger)
+	a.ids.Functions, a.ids.OnlyUUID, a.keepsPayloads = cfg.functions(), onlyUUID, logIDReused.Rejected(cfg.Logger)
 	a.backoffs.ends.Limit = maxBackoffs
 	// A broker redelivers failed messages in the same order.
 	a.backoffs.ends.EvictRandom, a.nacks.counts.EvictRandom, a.unacked.counts.EvictRandom = true, true, true

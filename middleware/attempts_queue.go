@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -102,7 +101,7 @@ func (e *executor) canQueue() bool {
 // identifyingQueue returns the function with which queueIfBlocked calls queue. That function identifies the
 // message only if it is blocked, or may already be stored under a changed ID.
 func (e *executor) identifyingQueue() func(delivery.Queueing) (kept, hasCopy bool, err error) {
-	identified := sync.OnceValue(e.identified)
+	var identified *identity.Record // most messages do not need it
 	// A whole backlog may repeat, so SkipStored checks it without probes.
 	mayBeStored := e.record.Delivery.KeepIdentical && e.ids.ChangesIDs(e.record.Key.Consumer) && !delivery.ReceiptIn(e.ctx).MayRepeat
 	return func(how delivery.Queueing) (kept, hasCopy bool, err error) {
@@ -116,7 +115,11 @@ func (e *executor) identifyingQueue() func(delivery.Queueing) (kept, hasCopy boo
 				return kept, hasCopy, err
 			}
 		}
-		return e.queue(identified(), how)
+		if identified == nil {
+			r := e.identified()
+			identified = &r
+		}
+		return e.queue(*identified, how)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -25,7 +26,10 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 	}
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
 	entry := d.Entry().Key
-	bare, _ := v.estimate(consumer, entered.Message(d.WithoutTransport(ctx)))
+	bare := inbox.Key{MessageID: entered.UUID}
+	if !v.OnlyUUID {
+		bare, _ = v.estimate(consumer, entered.Message(d.WithoutTransport(ctx)))
+	}
 	r.Details.TransportID = bare.MessageID != entry.MessageID && ValidID(entry.MessageID)
 	r.Details.TransportTenant = bare.Tenant != entry.Tenant
 	r.Details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey

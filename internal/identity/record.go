@@ -15,6 +15,10 @@ import (
 // Resolver identifies the deliveries that pass one middleware.Attempts.
 type Resolver struct {
 	Functions
+	// OnlyUUID is set if the application has neither a MessageID nor an IdempotencyKey function. It saves
+	// copying a message for those functions.
+	OnlyUUID bool
+
 	changes changes
 }
 
