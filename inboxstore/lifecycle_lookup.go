@@ -188,13 +188,16 @@ func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, f
 func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *lookupResult) {
 	var result *lookupResult
 	defer func() { gs.finish(g, result) }()
-	if g.previous != nil {
-		if !g.previous.wait(ctx) {
-			return
-		}
-		runtime.Gosched() // let the deliveries that have already started join
+	if g.previous != nil && !g.previous.wait(ctx) {
+		return
 	}
 	gs.mu.Lock()
+	for joined := 0; joined < len(g.calls); { // let the deliveries that have already started join
+		joined = len(g.calls)
+		gs.mu.Unlock()
+		runtime.Gosched()
+		gs.mu.Lock()
+	}
 	g.started, g.previous = true, nil
 	gs.mu.Unlock()
 	defer time.AfterFunc(lookupStall, func() { gs.finish(g, nil) }).Stop()
