@@ -3,7 +3,6 @@ package introspect
 import (
 	"context"
 	"iter"
-	"maps"
 	"net/url"
 	"reflect"
 	"strconv"
@@ -121,11 +120,11 @@ func WatermillRecord(ctx context.Context) (r *Record) {
 // SaveKafkaValues encodes the partition, offset, timestamp and key that a Kafka subscriber has put in
 // ctx. It returns "" if there are none. The result is stored, so its format must not change.
 func SaveKafkaValues(ctx context.Context) string {
-	saved, values := url.Values{}, kafkaValues(ctx)
 	if r := RecordIn(ctx); r != nil {
-		values = maps.All(r.values())
+		return r.encode()
 	}
-	for key, value := range values {
+	saved := url.Values{}
+	for key, value := range kafkaValues(ctx) {
 		name := strconv.FormatInt(key, 10)
 		switch v := value.(type) {
 		case int32:
@@ -141,6 +140,18 @@ func SaveKafkaValues(ctx context.Context) string {
 		}
 	}
 	return saved.Encode()
+}
+
+// encode returns the result of [SaveKafkaValues] with few allocations, because it runs for every record.
+func (r *Record) encode() string {
+	b := make([]byte, 0, 160)
+	b = strconv.AppendInt(append(b, "1=int32+"...), int64(r.Partition), 10)
+	b = strconv.AppendInt(append(b, "&2=int64+"...), r.Offset, 10)
+	b = append(append(b, "&3=time+"...), url.QueryEscape(r.Timestamp.Format(time.RFC3339Nano))...)
+	if r.Key == nil {
+		return string(b) + "&4=nil"
+	}
+	return string(b) + "&4=bytes+" + url.QueryEscape(string(r.Key))
 }
 
 // WithKafkaValues returns a context that has the values from [SaveKafkaValues].
