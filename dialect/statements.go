@@ -106,7 +106,8 @@ var known = map[string]contents{
 			// change of the ordering settings can reorder stored messages. Without leave_backlog, a
 			// failed message blocks the rest of a paused backlog.
 			"topic_head", "merge_keys", "leave_backlog",
-			"find_stored", // without it, concurrent deliveries check their ordering keys separately
+			"summarize_stored", // without it, each message of a Kafka backlog checks its ordering key
+			"find_stored",      // without it, concurrent deliveries check their ordering keys separately
 		},
 	},
 	"lifecycle.sql": {

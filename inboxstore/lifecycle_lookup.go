@@ -140,6 +140,41 @@ func (s *Store) findStored(ctx context.Context, g *lookupGroup) *lookupResult {
 	return result
 }
 
+// summaryLimit is the LIMIT of summarize_stored.
+const summaryLimit = 100
+
+// summarize returns the zero Summary on failure. ctx belongs to a router's delivery.
+func (s *Store) summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
+	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
+	rows, err := s.work.Look(ctx, s.sql["summarize_stored"], rowformat.RetryQueue(consumer), consumer)
+	if err != nil {
+		return summary
+	}
+	listed := map[int][]string{}
+	err = sqlrows.Each(rows, func(scan sqlrows.Scan) error {
+		var kind int
+		var text string
+		err := scan(&kind, &text)
+		listed[kind] = append(listed[kind], text)
+		return err
+	})
+	if err != nil {
+		return summary
+	}
+	return delivery.Summary{Keys: completeSet(listed[1]), IDs: completeSet(listed[2])}
+}
+
+func completeSet(texts []string) map[string]bool {
+	if len(texts) >= summaryLimit {
+		return nil
+	}
+	set := make(map[string]bool, len(texts))
+	for _, text := range texts {
+		set[text] = true
+	}
+	return set
+}
+
 func textList(texts []string) string {
 	list, _ := json.Marshal(texts) // cannot fail for strings
 	return string(list)

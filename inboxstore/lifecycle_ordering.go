@@ -38,6 +38,9 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 			return head != ""
 		}
 	}
+	if how.Summarize != nil && s.has("summarize_stored") {
+		how.Summarize(s.summarize(ctx, p.Key.Consumer))
+	}
 	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
 	if err != nil {
 		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)

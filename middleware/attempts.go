@@ -15,7 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -149,6 +151,7 @@ type attemptsStage struct {
 	rescues chan struct{}
 
 	unfinished timedDeliveries
+	summaries  delivery.Summaries
 }
 
 // Handle implements [pipeline.Attempts].
@@ -160,6 +163,7 @@ func (a *attemptsStage) Handle(msg *message.Message, next message.HandlerFunc) (
 // StorePaused implements [pipeline.Attempts].
 func (a *attemptsStage) StorePaused(msg *message.Message, next message.HandlerFunc) bool {
 	defer msg.SetContext(msg.Context())
+	defer a.summaries.Invalidate()
 	return a.newExecutor(msg, next, executorOptions{canProbe: true, paused: true}).storePaused() == nil
 }
 
@@ -211,7 +215,14 @@ func (a *attemptsStage) newExecutor(msg *message.Message, next message.HandlerFu
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
 func (e *executor) run() (_ []*message.Message, err error) {
-	defer func() { err = e.finish(err) }()
+	defer func() {
+		err = e.finish(err)
+		if d := e.record.Delivery; !d.Hold.Arrived.IsZero() {
+			if outcome, _ := d.Outcome(); err != nil || outcome != delivery.Handled && outcome != delivery.Filtered {
+				e.summaries.Invalidate()
+			}
+		}
+	}()
 	if e.hasAckDeadline() {
 		if !e.awaitEarlier() {
 			return nil, errOverlap
@@ -260,6 +271,9 @@ func (e *executor) setPolicy() {
 	if hold := e.record.Delivery.Hold; hold.Key != "" && !p.Aside && e.retryQueue != nil {
 		e.ordered = true
 		p.Aside, p.OrderingKey = !hold.Unacked, cmp.Or(p.OrderingKey, hold.Key)
+	}
+	if p.Aside && p.OrderingKey == "" && e.record.Delivery.Subscription == nil && e.slot() != nil { // package kafka without package router
+		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(e.ctx).Key))
 	}
 	e.policy = p
 	e.setOrderingKey()

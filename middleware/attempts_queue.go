@@ -43,8 +43,12 @@ func (e *executor) queueIfBlocked() (kept, hasCopy bool, err error) {
 	if e.record.Details.OrderingKey == "" && !e.record.Delivery.KeepIdentical || !e.canQueue() {
 		return false, false, nil
 	}
+	unblocked, summarize := e.consultSummary()
+	if unblocked {
+		return false, false, nil
+	}
 	var lane delivery.Lane
-	how := delivery.Queueing{KeepFirst: e.ordered || backlog || e.record.Delivery.KeepFirst, Blocked: &e.blocked, Lane: &lane}
+	how := delivery.Queueing{KeepFirst: e.ordered || backlog || e.record.Delivery.KeepFirst, Blocked: &e.blocked, Lane: &lane, Summarize: summarize}
 	line := logOrderingLookupFailed
 	implicit := e.ordered && e.policy.OrderingKey == e.record.Delivery.Hold.Key
 	if implicit || e.policy.OrderingKey == "" { // the application has set no ordering key
@@ -57,6 +61,7 @@ func (e *executor) queueIfBlocked() (kept, hasCopy bool, err error) {
 			line.Log(e.cfg.Logger, err, fields(e.record.Key))
 		}, func() (err error) {
 			kept, hasCopy, err = queue(how)
+			how.Summarize = nil
 			if refused = errors.Is(err, delivery.ErrBlocked); refused {
 				return nil
 			}
@@ -82,6 +87,23 @@ func (e *executor) queueIfBlocked() (kept, hasCopy bool, err error) {
 		e.blocked = nil // a failure does not delay the ack
 	}
 	return kept, hasCopy, err
+}
+
+// consultSummary reports whether the message needs no lookup. Otherwise it can return a value for
+// [delivery.Queueing.Summarize].
+func (e *executor) consultSummary() (unblocked bool, summarize func(delivery.Summary)) {
+	d, details := e.record.Delivery, &e.record.Details
+	if d.Hold.Arrived.IsZero() || e.ordered {
+		return false, nil
+	}
+	now, id := time.Now(), ""
+	if summarize = e.summaries.Begin(d.Hold.Arrived, now); summarize != nil {
+		return false, summarize
+	}
+	if d.KeepIdentical {
+		id = e.record.Key.MessageID
+	}
+	return e.summaries.RulesOut(d.Hold.Arrived, now, id, details.OrderingKey, details.RecordKeys.Partition), nil
 }
 
 // blockedPoll is how often a delivery that waits unacked checks whether the earlier messages with

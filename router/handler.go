@@ -2,8 +2,6 @@ package router
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"sync"
@@ -18,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -138,16 +137,7 @@ func keyOf(msg *message.Message, orderingKey transport.KeyFunc) (key string) {
 	// If the application's OrderingKey function panics, treat the message as having no key. An
 	// unrecovered panic here would not count as a failed attempt, so it would repeat indefinitely.
 	defer func() { _ = recover() }()
-	return storableKey(orderingKey(msg))
-}
-
-// storableKey returns key, or its hash if the database cannot store the key.
-func storableKey(key string) string {
-	if inbox.TextFault(key, inbox.MaxID) != "" {
-		sum := sha256.Sum256([]byte(key))
-		key = hex.EncodeToString(sum[:])
-	}
-	return key
+	return rowformat.StorableKey(orderingKey(msg))
 }
 
 // join calls the subscriber's Joiner. If the Joiner finds no transaction, the handler runs in a

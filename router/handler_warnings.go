@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -98,7 +99,7 @@ func (s *handlerSpec) adaptRequeuer() {
 		if msg.UUID == "" || strings.Join(failure, "") == "" {
 			return msg.UUID
 		}
-		return storableKey(msg.UUID + "/" + strings.Join(failure, "/"))
+		return rowformat.StorableKey(msg.UUID + "/" + strings.Join(failure, "/"))
 	}
 }
 

@@ -36,6 +36,7 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 // recordHold is hold for a subscriber that has called [transport.OfferRecordOrder].
 func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	p, record := &s.plan, introspect.RecordIn(msg.Context())
+	hold.Arrived = delivery.ReceiptIn(msg.Context()).Arrived
 	ownKeys := p.spec.cfg.OrderingKey != nil
 	byPartition := p.onBackoff == failHold && (!ownKeys || p.storesKeyed) // see orderedHold
 	if !byPartition && !p.usesRecordKeys() {
@@ -61,11 +62,11 @@ func (s *subscription) recordKeys(r *introspect.Record) (none delivery.RecordKey
 	if len(r.Key) == 0 {
 		return none
 	}
-	return delivery.RecordKeys{Record: storableKey(string(r.Key)), Partition: partitionKey(s.plan.spec.topic, r.Partition)}
+	return delivery.RecordKeys{Record: rowformat.StorableKey(string(r.Key)), Partition: partitionKey(s.plan.spec.topic, r.Partition)}
 }
 
 func partitionKey(topic string, partition int32) string {
-	return storableKey(rowformat.ImplicitOrderingKey("topic " + topic + ", partition " + strconv.Itoa(int(partition))))
+	return rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + topic + ", partition " + strconv.Itoa(int(partition))))
 }
 
 // topicKey returns [delivery.Hold.TopicKey]. An ordered subscription with OrderingKey has none, because
@@ -74,7 +75,7 @@ func (p *plan) topicKey(ordered delivery.Hold) string {
 	if (ordered.Key != "") == (p.spec.cfg.OrderingKey != nil) {
 		return ""
 	}
-	return cmp.Or(ordered.Key, storableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
+	return cmp.Or(ordered.Key, rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
 }
 
 // inboxPlan implements [transport.Handshake.InboxPlan].
@@ -119,7 +120,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	if p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent || p.spec.cfg.Joiner != nil {
 		return delivery.Hold{}
 	}
-	key := storableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
+	key := rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
 	partition, partitioned := p.transport.Partition(msg.Context())
 	if partitioned {
 		key = partitionKey(p.spec.topic, partition)

@@ -104,6 +104,19 @@ SELECT 0, g.n FROM JSON_TABLE($4, '$[*]' COLUMNS (n FOR ORDINALITY, id VARBINARY
 WHERE COALESCE((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = g.id LIMIT 1),
                (SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $2 AND message_id = g.id LIMIT 1)) IS NOT NULL;
 
+-- Lists up to 100 ordering keys of unfinished rows and up to 100 message IDs, from each queue of a
+-- consumer. Returns (1, key) or (2, ID).
+--
+-- Arguments: $1 retry queue name, $2 consumer.
+-- name: summarize_stored
+SELECT 1, lane FROM (SELECT lane FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND lane > '' ORDER BY lane, seq LIMIT 100) AS keyed
+UNION ALL
+SELECT 1, lane FROM (SELECT lane FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $2 AND lane > '' ORDER BY lane, seq LIMIT 100) AS keyed
+UNION ALL
+SELECT 2, message_id FROM (SELECT message_id FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 LIMIT 100) AS listed
+UNION ALL
+SELECT 2, message_id FROM (SELECT message_id FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $2 LIMIT 100) AS listed;
+
 -- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
 --
 -- Arguments: $1 retry queue name, $2 the topic's ordering key, $3 topic.

@@ -111,6 +111,19 @@ SELECT 0, g.n
 FROM (VALUES ($1::text), ($2::text)) AS q(name), json_array_elements_text($4::text::json) WITH ORDINALITY AS g(id, n),
      LATERAL {stored_by_id s.consumer = q.name AND s.message_id BETWEEN g.id AND g.id};
 
+-- Lists up to 100 ordering keys of unfinished rows and up to 100 message IDs, from each queue of a
+-- consumer. Returns (1, key) or (2, ID).
+--
+-- Arguments: $1 retry queue name, $2 consumer.
+-- name: summarize_stored
+SELECT 1, ordering_key FROM (VALUES ($1::text), ($2::text)) AS q(name),
+     LATERAL (SELECT ordering_key FROM inbox_stored, {by_index} AS a, {by_index} AS b
+              WHERE consumer = q.name AND ordering_key IS NOT NULL AND state IN ('accepted', 'leased')
+              ORDER BY ordering_key, seq LIMIT 100) AS keyed
+UNION ALL
+SELECT 2, message_id FROM (VALUES ($1::text), ($2::text)) AS q(name),
+     LATERAL (SELECT message_id FROM inbox_stored, {by_index} AS a, {by_index} AS b WHERE consumer = q.name ORDER BY message_id LIMIT 100) AS stored;
+
 -- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
 --
 -- Arguments: $1 retry queue name, $2 the topic's ordering key, $3 topic.

@@ -103,6 +103,21 @@ UNION ALL
 SELECT 0, g.key + 1 FROM (SELECT ?1 AS name UNION ALL SELECT ?2) AS q, json_each(?4) AS g
 WHERE (SELECT seq FROM inbox_stored WHERE consumer = q.name AND message_id = g.value) IS NOT NULL;
 
+-- Lists up to 100 ordering keys of unfinished rows and up to 100 message IDs, from each queue of a
+-- consumer. Returns (1, key) or (2, ID).
+--
+-- Arguments: ?1 retry queue name, ?2 consumer.
+-- name: summarize_stored
+SELECT 1, ordering_key FROM (SELECT ordering_key FROM inbox_stored
+    WHERE consumer = ?1 AND ordering_key IS NOT NULL AND state IN ('accepted', 'leased') ORDER BY ordering_key, seq LIMIT 100)
+UNION ALL
+SELECT 1, ordering_key FROM (SELECT ordering_key FROM inbox_stored
+    WHERE consumer = ?2 AND ordering_key IS NOT NULL AND state IN ('accepted', 'leased') ORDER BY ordering_key, seq LIMIT 100)
+UNION ALL
+SELECT 2, message_id FROM (SELECT message_id FROM inbox_stored WHERE consumer = ?1 ORDER BY message_id LIMIT 100)
+UNION ALL
+SELECT 2, message_id FROM (SELECT message_id FROM inbox_stored WHERE consumer = ?2 ORDER BY message_id LIMIT 100);
+
 -- Gives the topic's ordering key to all rows of the topic in a retry queue that have another key.
 --
 -- Arguments: ?1 retry queue name, ?2 the topic's ordering key, ?3 topic.

@@ -35,6 +35,8 @@ type Hold struct {
 	// Partitioned is set for watermill-kafka, which may have replaced a subscriber that orders by key;
 	// see [Queueing.OnlyAhead].
 	Partitioned bool
+	// Arrived is [Receipt.Arrived].
+	Arrived time.Time
 }
 
 // RecordKeys are the two ordering keys under which a record of a partitioned topic can be stored. The
@@ -73,6 +75,8 @@ type Queueing struct {
 	Blocked *func(context.Context) bool
 	// Lane is an optional output.
 	Lane *Lane
+	// Summarize, if set, receives a summary that Behind has read during this call.
+	Summarize func(Summary)
 }
 
 // ErrIDTaken reports that the row with a message's ID must not be replaced; see identity.Compare.

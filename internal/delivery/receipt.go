@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"sync/atomic"
+	"time"
 )
 
 // Receipt holds the facts that a subscriber of this library knows about one message from its broker.
@@ -19,6 +20,8 @@ type Receipt struct {
 	GivenBack *atomic.Bool
 	// MayRepeat is set if the message may have been acked before, and the broker cannot tell.
 	MayRepeat bool
+	// Arrived is when the message reached a subscriber that keeps a backlog in memory; see [Summaries].
+	Arrived time.Time
 	// Nacked is set if this process has delivered the message before.
 	Nacked bool
 	// Slot is the message's place in the subscriber's in-flight limit. It may be nil.

@@ -2,6 +2,8 @@ package rowformat
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -57,3 +59,12 @@ func ConsumerProblem(name string) string {
 // ImplicitOrderingKey returns the ordering key under which the router stores the messages of an
 // ordered subscription that have no key from the application. scope names the topic or partition.
 func ImplicitOrderingKey(scope string) string { return "(" + scope + ")" }
+
+// StorableKey returns key, or its hash if the database cannot store the key.
+func StorableKey(key string) string {
+	if inbox.TextFault(key, inbox.MaxID) != "" {
+		sum := sha256.Sum256([]byte(key))
+		key = hex.EncodeToString(sum[:])
+	}
+	return key
+}

@@ -39,7 +39,8 @@ type SubscriberConfig struct {
 	Unmarshaler Unmarshaler
 	// Options are passed to franz-go, for example [kgo.DialTLSConfig] and [kgo.SASL]. The subscriber
 	// overrides the options for topics, the group's name, rebalance callbacks and commits. It rejects
-	// options that would skip the records of a partition without a committed offset.
+	// options that would skip the records of a partition without a committed offset. A
+	// [kgo.InstanceID] gets the topic as a suffix, because each subscription is a member of the group.
 	Options []kgo.Opt
 	// MeterProvider receives the lag metric. Defaults to the router's provider, or else the global provider.
 	MeterProvider metric.MeterProvider
@@ -61,30 +62,29 @@ func (c SubscriberConfig) validate() error {
 	if i := slices.Index(c.Options, nil); i >= 0 {
 		err = errors.Join(err, fmt.Errorf("kafka: Options[%d] is nil; remove it", i))
 	}
-	if err != nil {
-		return err
-	}
-	return c.validateOptions()
+	return err
 }
 
 var atStart = kgo.NewOffset().AtStart()
 
-func (c SubscriberConfig) validateOptions() error {
+// inspectOptions validates Options, and returns the value of kgo.InstanceID.
+func (c SubscriberConfig) inspectOptions() (instanceID string, _ error) {
 	offline, cancel := context.WithCancel(context.Background())
 	cancel()
 	client, err := c.idleClient(offline)
 	if err != nil {
-		return fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
+		return "", fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
 	}
 	defer client.Close()
 	if client.OptValue(kgo.ConsumeRegex) == true {
-		return errors.New("kafka: a subscription reads one topic; remove kgo.ConsumeRegex from Options")
+		return "", errors.New("kafka: a subscription reads one topic; remove kgo.ConsumeRegex from Options")
 	}
 	if client.OptValue(kgo.ConsumeStartOffset) != atStart || client.OptValue(kgo.ConsumeResetOffset) != atStart {
-		return errors.New("kafka: a partition without a committed offset must start at its oldest record, or a restart loses messages; " +
+		return "", errors.New("kafka: a partition without a committed offset must start at its oldest record, or a restart loses messages; " +
 			"remove kgo.ConsumeStartOffset and kgo.ConsumeResetOffset from Options, and set the group's offsets with kafka-consumer-groups --reset-offsets")
 	}
-	return nil
+	instanceID, _ = client.OptValue(kgo.InstanceID).(string)
+	return instanceID, nil
 }
 
 // idleClient returns a client that does not join the group.
@@ -98,8 +98,9 @@ func (c SubscriberConfig) clientOptions() []kgo.Opt {
 		kgo.ConsumeStartOffset(atStart), kgo.ConsumeResetOffset(atStart),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.FetchMaxBytes(4 << 20),
-		kgo.FetchMaxWait(250 * time.Millisecond), // a resumed partition waits for the current fetch
-		kgo.SessionTimeout(10 * time.Second),     // as in watermill-kafka
+		kgo.FetchMaxWait(250 * time.Millisecond),                              // a resumed partition waits for the current fetch
+		kgo.SessionTimeout(10 * time.Second),                                  // as in watermill-kafka
+		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(30 * time.Second), // to find new leaders and partitions
 		// watermill-kafka cannot join a group that rebalances cooperatively.
 		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.StickyBalancer()),
 	}, c.Options)
@@ -108,7 +109,7 @@ func (c SubscriberConfig) clientOptions() []kgo.Opt {
 // Subscriber consumes Kafka topics as a member of a consumer group.
 //
 // Each subscription delivers up to InFlight messages at a time. A record is delivered only after the
-// previous record with its key is acked, and a nacked message is delivered again from memory. A
+// previous record with its key is acked, and a nacked message is delivered again after 100 ms or more. A
 // partition's offset is never committed past an unacked record. Subscriber is safe for concurrent use.
 type Subscriber struct {
 	self
@@ -116,6 +117,9 @@ type Subscriber struct {
 	cfg    SubscriberConfig
 	logger watermill.LoggerAdapter
 	open   *subscriptions // shared with the results of WithInFlight
+
+	forBatches bool   // cfg.InFlight comes from WithBatches
+	instanceID string // from kgo.InstanceID
 }
 
 type self = internal.Described
@@ -133,13 +137,17 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	instanceID, err := cfg.inspectOptions()
+	if err != nil {
+		return nil, err
+	}
 	if cfg.Unmarshaler == nil {
 		cfg.Unmarshaler = DefaultMarshaler{}
 	}
 	if logger == nil {
 		logger = logline.Unset{}
 	}
-	s := &Subscriber{cfg: cfg, logger: logger, open: &subscriptions{all: map[*subscription]bool{}}}
+	s := &Subscriber{cfg: cfg, logger: logger, instanceID: instanceID, open: &subscriptions{all: map[*subscription]bool{}}}
 	s.self = internal.Describe(s)
 	return s, nil
 }
@@ -254,6 +262,7 @@ func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFli
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized := *s
 	sized.self, sized.cfg.InFlight = internal.Describe(&sized), min(max(n, 1), maxInFlight)
+	sized.forBatches = false
 	return &sized
 }
 
@@ -263,7 +272,9 @@ func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 	if s.cfg.InFlight != 0 {
 		return s
 	}
-	return s.WithInFlight(2 * maxMessages)
+	sized := s.WithInFlight(2 * maxMessages).(*Subscriber)
+	sized.forBatches = true
+	return sized
 }
 
 // Redelivered reports whether this process has delivered the message before. The router keeps such a

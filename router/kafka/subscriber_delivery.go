@@ -21,11 +21,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
-// The delay before a nacked message is delivered again doubles between these limits.
-const (
-	minNackDelay = 100 * time.Millisecond
-	maxNackDelay = 5 * time.Second
-)
+// nackDelay is the wait before a nacked message is delivered again. It grows with the number of waiting
+// messages, so that about InFlight of them are repeated in that time and the others can still run.
+const nackDelay = 100 * time.Millisecond
 
 // subscription delivers the records of one topic. Its [member] fetches them, and its [scheduler]
 // decides which may run.
@@ -43,6 +41,7 @@ type subscription struct {
 
 	scheduler  *scheduler
 	member     atomic.Pointer[member] // nil until connect has succeeded
+	nacked     atomic.Int64           // see nackDelay
 	deliveries sync.WaitGroup
 	ended      chan struct{} // closed when acks can no longer be committed
 }
@@ -55,7 +54,7 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	}
 	q.keepsUnreadable = transport.OfferDecoder(ctx, q.decodeAgain)
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
-	if s.cfg.InFlight == 0 {
+	if s.cfg.InFlight == 0 || s.forBatches {
 		transport.ReportDefaultInFlight(ctx)
 	}
 	return q
@@ -122,14 +121,16 @@ func (q *subscription) deliver(r *record) {
 // send passes a copy of the record's message to the handler, and awaits the result in the background.
 func (q *subscription) send(r *record) {
 	if r.unreadable != nil && !q.keepsUnreadable {
-		logUnmarshalFailed.Log(q.logger, r.unreadable.Err, q.fields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset}))
+		if q.member.Load().isNew(logUnmarshalFailed.Event, r.unreadable.Err) {
+			logUnmarshalFailed.Log(q.logger, r.unreadable.Err, q.fields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset}))
+		}
 		q.deliveries.Go(func() { q.redeliver(r) })
 		return
 	}
 	ctx, cancel := context.WithCancel(r.partition.ctx)
 	ctx = delivery.WithReceipt(introspect.WithRecord(ctx, r.Record), delivery.Receipt{
 		Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
-		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot,
+		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot, Arrived: r.arrived,
 	})
 	msg := message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))
 	maps.Copy(msg.Metadata, r.metadata)
@@ -165,7 +166,8 @@ func (q *subscription) awaitAck(msg *message.Message) (acked bool) {
 
 func (q *subscription) redeliver(r *record) {
 	q.scheduler.fail(r)
-	delay := min(minNackDelay<<min(r.nacks, 16), maxNackDelay)
+	delay := nackDelay * time.Duration(1+(q.nacked.Add(1)-1)/int64(q.inFlight()))
+	defer q.nacked.Add(-1)
 	r.nacks++
 	if timeutil.Sleep(r.partition.ctx, delay) {
 		q.scheduler.retry(r)

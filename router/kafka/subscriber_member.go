@@ -38,6 +38,8 @@ type member struct {
 	created chan struct{}      // closed once client and step are set
 	step    time.Duration      // maxStep, or less with a short rebalance timeout
 
+	decompressor decompressor
+
 	releasing  sync.Mutex
 	committing sync.Mutex // held from reading the positions to the broker's response
 
@@ -83,7 +85,12 @@ func (m *member) isStale(metadata string) bool {
 func (q *subscription) join() error {
 	ctx, abort := context.WithCancel(context.Background())
 	m := &member{subscription: q, abort: abort, created: make(chan struct{}), assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
-	client, err := kgo.NewClient(append(q.cfg.clientOptions(),
+	m.decompressor.inner = kgo.DefaultDecompressor()
+	options := append([]kgo.Opt{kgo.WithDecompressor(&m.decompressor)}, q.cfg.clientOptions()...)
+	if q.instanceID != "" {
+		options = append(options, kgo.InstanceID(q.instanceID+"."+q.topic))
+	}
+	client, err := kgo.NewClient(append(options,
 		kgo.WithContext(ctx), kgo.ConsumerGroup(q.cfg.ConsumerGroup), kgo.ConsumeTopics(q.topic),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // franz-go would skip deleted records silently
@@ -303,7 +310,7 @@ func (m *member) poll() (exists bool) {
 					logTopicDeleted.Log(logline.OrDefault(m.logger), p.Err, m.fields())
 					return false
 				}
-				if topic.Topic != m.topic { // the poll's timeout, or an error of the group
+				if topic.Topic != m.topic || errors.Is(p.Err, errBufferFull) { // timeouts and errors of the group have no topic
 					continue
 				}
 				if a := m.receive(topic.TopicID, &p); a != nil && len(p.Records) > 0 {
@@ -313,9 +320,11 @@ func (m *member) poll() (exists bool) {
 		}
 	}
 	m.client.AllowRebalance() // before the application's code runs
+	taken := 0
 	for _, batch := range batches {
-		m.schedule(batch)
+		taken += m.schedule(batch)
 	}
+	m.decompressor.notePoll(taken, int(m.client.BufferedFetchBytes()))
 	return true
 }
 
@@ -388,20 +397,24 @@ func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
 	a.metadata, a.committed, a.backlog = "", -1, 0
 }
 
-func (m *member) schedule(batch fetched) {
+// schedule decodes the records for the scheduler, and returns their size.
+func (m *member) schedule(batch fetched) (size int) {
+	now := time.Now()
 	records := make([]*record, 0, len(batch.records))
 	for _, f := range batch.records {
 		if batch.ctx.Err() != nil { // the unmarshaler can be slow
-			return
+			return size
 		}
 		if !f.Attrs.IsControl() {
 			r := m.decode(f)
 			r.position, r.mayRepeat = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}, f.Offset < batch.backlog
+			r.arrived, size = now, size+r.size
 			records = append(records, r)
 		}
 	}
 	last := batch.records[len(batch.records)-1]
 	m.scheduler.add(batch.partition, records, kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1})
+	return size
 }
 
 // Health

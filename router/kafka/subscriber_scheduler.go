@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,6 +21,8 @@ import (
 const (
 	maxPartitionRecords = 2048 // plus four times the in-flight limit
 	maxPartitionBytes   = 8 << 20
+	// maxBytes stops fetching for the whole subscription.
+	maxBytes = 128 << 20
 	// pollRecords is the size of a poll, and so the most by which a partition exceeds its limits.
 	pollRecords = 256
 )
@@ -36,6 +39,7 @@ type scheduler struct {
 	ready    oldestFirst // records that wait only for an in-flight slot
 	resuming []*slot     // deliveries that get the next free slots
 	running  int
+	bytes    int // of the partitions that have not stopped
 	arrivals uint64
 }
 
@@ -68,6 +72,7 @@ type record struct {
 	keyed       bool // orderingKey comes from the router, for the decoded message
 	size        int
 	mayRepeat   bool
+	arrived     time.Time
 	nacks       int
 	partition   *partition
 
@@ -112,7 +117,7 @@ func (s *scheduler) needsRecords() bool {
 	return s.isLow()
 }
 
-func (s *scheduler) isLow() bool { return len(s.ready) < s.inFlight+pollRecords }
+func (s *scheduler) isLow() bool { return len(s.ready) < s.inFlight+pollRecords && s.bytes < maxBytes }
 
 // add appends records to a partition. next is the position after them and any transaction markers.
 func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
@@ -128,6 +133,7 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 		s.arrivals++
 		r.partition, r.arrival, r.element = p, s.arrivals, p.unfinished.PushBack(r)
 		p.bytes += r.size
+		s.bytes += r.size
 		if s.keys.Push(r.orderingKey, r) {
 			s.enqueue(r)
 		}
@@ -192,7 +198,9 @@ func (s *scheduler) finish(r *record) {
 	defer s.mu.Unlock()
 	p := r.partition
 	p.unfinished.Remove(r.element)
-	p.bytes -= r.size
+	if p.bytes -= r.size; !p.isStopped() {
+		s.bytes -= r.size
+	}
 	if p.full && p.unfinished.Len() <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2 {
 		p.full = false
 		p.setFull(false)
@@ -267,6 +275,7 @@ func (l *slot) Stall() bool {
 func (s *scheduler) stop(p *partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.bytes -= p.bytes
 	if close(p.stopped); p.running == 0 {
 		close(p.idle)
 	}

@@ -1,0 +1,75 @@
+package delivery
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// Summary lists a consumer's stored messages. A map is nil if there are too many to list.
+type Summary struct {
+	Keys map[string]bool // the ordering keys that have an unfinished message
+	IDs  map[string]bool // the IDs of all stored messages
+}
+
+const (
+	// minSummaryWait is how long a message must have waited before it reads a Summary. Without a backlog,
+	// no other message could use the result.
+	minSummaryWait = 5 * time.Millisecond
+	// summaryInterval is the shortest time between two reads, and summaryBackoff that after a useless read.
+	summaryInterval = 20 * time.Millisecond
+	summaryBackoff  = time.Second
+	// maxSummaryAge limits how long a waiting message can miss a later replay or Accept.
+	maxSummaryAge = 100 * time.Millisecond
+)
+
+// Summaries saves the ordering lookups of one handler while its subscriber has a backlog in memory.
+//
+// A message must wait for the messages that were stored before it arrived, and for those that the handler
+// has stored since. A Summary that was read after both events therefore answers the message's lookup.
+// The zero value is ready to use, and is safe for concurrent use.
+type Summaries struct {
+	changes atomic.Uint64
+	last    atomic.Pointer[summaryRead]
+	due     atomic.Pointer[time.Time]
+}
+
+type summaryRead struct {
+	Summary
+	began   time.Time
+	changes uint64
+}
+
+// Invalidate must be called before the ack or nack of a delivery that may have stored a message.
+func (s *Summaries) Invalidate() { s.changes.Add(1) }
+
+// Begin returns nil unless the caller must read a new Summary. The result receives that Summary.
+func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
+	due := s.due.Load()
+	if now.Sub(arrived) < minSummaryWait || due != nil && now.Before(*due) {
+		return nil
+	}
+	if late := now.Add(summaryBackoff); !s.due.CompareAndSwap(due, &late) {
+		return nil
+	}
+	changes := s.changes.Load()
+	return func(summary Summary) {
+		s.last.Store(&summaryRead{summary, now, changes})
+		if soon := now.Add(summaryInterval); summary.Keys != nil {
+			s.due.Store(&soon)
+		}
+	}
+}
+
+// RulesOut reports whether no stored message has the ID or one of the ordering keys. id may be empty.
+func (s *Summaries) RulesOut(arrived, now time.Time, id string, keys ...string) bool {
+	r := s.last.Load()
+	if r == nil || r.Keys == nil || !r.began.After(arrived) || now.Sub(r.began) > maxSummaryAge || r.changes != s.changes.Load() {
+		return false
+	}
+	for _, key := range keys {
+		if r.Keys[key] {
+			return false
+		}
+	}
+	return id == "" || r.IDs != nil && !r.IDs[id]
+}

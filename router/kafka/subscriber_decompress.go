@@ -1,0 +1,46 @@
+package kafka
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// maxDecompressedBytes limits the decompressed records that franz-go buffers. Its own limits apply to
+// compressed bytes, which can expand a thousandfold.
+const maxDecompressedBytes = 32 << 20
+
+var errBufferFull = errors.New("the buffer of decompressed records is full")
+
+// decompressor refuses batches while the buffer is full. franz-go then keeps the partition's earlier
+// batches, and fetches the others again.
+type decompressor struct {
+	inner kgo.Decompressor
+
+	mu       sync.Mutex
+	buffered int // an estimate, because franz-go does not report the records that it discards
+	refused  bool
+}
+
+func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.buffered >= maxDecompressedBytes {
+		d.refused = true
+		return nil, errBufferFull
+	}
+	batch, err := d.inner.Decompress(src, codec)
+	d.buffered += len(batch)
+	return batch, err
+}
+
+// notePoll records that a poll has taken bytes from the client's buffer.
+func (d *decompressor) notePoll(taken, left int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	// left omits a fetch that is still being decompressed, so it counts only after a refusal has ended that.
+	if d.buffered = max(d.buffered-taken, 0); d.refused {
+		d.buffered, d.refused = left, false
+	}
+}
