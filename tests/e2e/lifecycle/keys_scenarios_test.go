@@ -16,7 +16,7 @@ func startKeyedScenario(t *testing.T, engine string, cfg keyedConfig) (*keyedSys
 	testutil.Extended(t)
 	t.Parallel()
 	cfg.InFlight, cfg.Replicas = 2, 1
-	s := newKeyedSystem(cfg, openDatabase(t, engine), openKeyedBroker(t))
+	s := newKeyedSystem(cfg, openDatabase(t, engine), openKeyedRabbitMQ(t))
 	t.Cleanup(func() { require.NoError(t, s.close()) })
 	require.NoError(t, s.open())
 	for n := range 3 {
@@ -25,6 +25,8 @@ func startKeyedScenario(t *testing.T, engine string, cfg keyedConfig) (*keyedSys
 	require.Eventually(t, func() bool { return len(s.app.running()) == 1 }, *timeout, time.Millisecond)
 	return s, s.app.running()[0]
 }
+
+func (s *keyedSystem) rabbitMQ() *keyedRabbitMQ { return s.broker.(*keyedRabbitMQ) }
 
 // requireEffects waits for the last of the expected effects, and then compares all of them.
 func (s *keyedSystem) requireEffects(t *testing.T, want ...int) {
@@ -38,7 +40,7 @@ func (s *keyedSystem) requireEffects(t *testing.T, want ...int) {
 
 func (s *keyedSystem) awaitReady(t *testing.T, n int) {
 	require.Eventually(t, func() bool {
-		queue, err := s.broker.channel.QueueDeclarePassive(s.queue, true, false, false, false, nil)
+		queue, err := s.rabbitMQ().channel.QueueDeclarePassive(s.queue, true, false, false, false, nil)
 		return err == nil && queue.Messages == n
 	}, *timeout, 5*time.Millisecond)
 }
@@ -48,9 +50,9 @@ func TestB15_DeadMessageWithALostAckRunsOnlyIfReplayed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, run := startKeyedScenario(t, "postgres", cfg)
 			for range 2 {
-				s.broker.proxies[0].Cut()
+				s.rabbitMQ().proxies[0].Cut()
 				s.awaitReady(t, 3)
-				s.broker.proxies[0].Restore(t)
+				s.rabbitMQ().proxies[0].Restore(t)
 				s.awaitReady(t, 0)
 			}
 			s.app.mu.Lock()
@@ -72,9 +74,9 @@ func TestB15_DatabaseOutageKeepsTheOrder(t *testing.T) {
 	s.app.release(run, succeed)
 	s.app.releaseAll()
 	for range 2 { // the messages need a rescue, which must wait for the database
-		s.broker.proxies[0].Cut()
+		s.rabbitMQ().proxies[0].Cut()
 		s.awaitReady(t, 3)
-		s.broker.proxies[0].Restore(t)
+		s.rabbitMQ().proxies[0].Restore(t)
 		s.awaitReady(t, 0)
 	}
 	s.db.proxy.Restore(t)

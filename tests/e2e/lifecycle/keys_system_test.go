@@ -5,20 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
-	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
-	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/message"
-	amqp "github.com/rabbitmq/amqp091-go"
-	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
 const (
@@ -28,42 +23,32 @@ const (
 	handover = 30 * time.Millisecond
 )
 
-// keyedBroker holds the connections that all sequences share. Each replica has its own proxy.
-type keyedBroker struct {
-	channel   *amqp.Channel
-	publisher message.Publisher
-	proxies   [2]*servicetest.Proxy
-	urls      [2]string
-}
-
-func openKeyedBroker(t *testing.T) *keyedBroker {
-	url, b := servicetest.AMQPURL(t), &keyedBroker{}
-	connection, err := amqp.Dial(url)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, connection.Close()) })
-	b.channel, err = connection.Channel()
-	require.NoError(t, err)
-	b.publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(url)}, nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, b.publisher.Close()) })
-	for i := range b.proxies {
-		b.proxies[i], b.urls[i] = servicetest.NewURLProxy(t, url)
-	}
-	return b
+// keyedBroker provides the queue or topic of each sequence.
+type keyedBroker interface {
+	// draw completes cfg with the settings that depend on the broker.
+	draw(t *rapid.T, cfg *keyedConfig)
+	create(s *keyedSystem)
+	delete(s *keyedSystem) error
+	publish(s *keyedSystem, msg *message.Message) error
+	subscriber(s *keyedSystem, replica int) (message.Subscriber, error)
+	// awaitStopped waits until a stopped replica may start again.
+	awaitStopped(s *keyedSystem) error
+	// reconnect makes the broker take a replica's messages back while their handlers run.
+	reconnect(s *keyedSystem, replica int) error
 }
 
 // keyedSystem runs replicas of the application on one queue.
 type keyedSystem struct {
 	cfg      keyedConfig
 	db       *database
-	broker   *keyedBroker
+	broker   keyedBroker
 	app      *keyedApplication
 	queue    string
 	replicas []system // only launch and stop are used
-	serial   [2]bool  // by replica: it has InFlight 1 and no OrderingKey
+	serial   [2]bool  // by replica: it has no OrderingKey, and has InFlight 1 or uses watermill-kafka
 }
 
-func newKeyedSystem(cfg keyedConfig, db *database, broker *keyedBroker) *keyedSystem {
+func newKeyedSystem(cfg keyedConfig, db *database, broker keyedBroker) *keyedSystem {
 	return &keyedSystem{
 		cfg: cfg, db: db, broker: broker, queue: "keys_" + watermill.NewShortUUID(), replicas: make([]system, cfg.Replicas),
 		app: &keyedApplication{db: db, leased: cfg.Mode == "leased", automatic: map[int]verdict{}, poisoned: map[int]bool{}},
@@ -71,6 +56,7 @@ func newKeyedSystem(cfg keyedConfig, db *database, broker *keyedBroker) *keyedSy
 }
 
 func (s *keyedSystem) open() (err error) {
+	s.broker.create(s)
 	for r := range s.replicas {
 		err = errors.Join(err, s.startReplica(r))
 	}
@@ -84,8 +70,7 @@ func (s *keyedSystem) close() (err error) {
 		err = errors.Join(err, s.replicas[r].stop())
 	}
 	_, resumeErr := s.db.inbox.Resume(context.Background(), keyedConsumer)
-	_, deleteErr := s.broker.channel.QueueDelete(s.queue, false, false, false)
-	return errors.Join(err, resumeErr, deleteErr, s.app.violation())
+	return errors.Join(err, resumeErr, s.broker.delete(s), s.app.violation())
 }
 
 // publish sends message n. The argument keys lists the ordering key of each message.
@@ -100,31 +85,11 @@ func (s *keyedSystem) publish(n int, keys []int) error {
 	if err != nil {
 		return err
 	}
-	return s.broker.publisher.Publish(s.queue, message.NewMessage("m"+strconv.Itoa(n), payload))
-}
-
-func (s *keyedSystem) subscriber(replica int) (*rabbitmq.Subscriber, error) {
-	cfg := wmamqp.NewDurableQueueConfig(s.broker.urls[replica])
-	cfg.Connection.Reconnect = &wmamqp.ReconnectConfig{BackoffInitialInterval: 5 * time.Millisecond, BackoffMultiplier: 2, BackoffMaxInterval: 20 * time.Millisecond}
-	cfg.Queue.Arguments = amqp.Table{}
-	if s.cfg.Replicas > 1 {
-		cfg.Queue.Arguments["x-single-active-consumer"] = true
-	}
-	if s.cfg.Quorum {
-		cfg.Queue.Arguments["x-queue-type"], cfg.Queue.Arguments["x-delivery-limit"] = "quorum", 1000
-	}
-	subscriber := rabbitmq.SubscriberConfig{Config: cfg, InFlight: s.cfg.InFlight}
-	if s.serial[replica] {
-		subscriber.InFlight = 1
-	}
-	if s.cfg.Rescues {
-		subscriber.DeliveryLimit = 4 // the queue's real limit stays high, so that the broker drops nothing
-	}
-	return rabbitmq.NewSubscriber(subscriber, nil)
+	return s.broker.publish(s, message.NewMessage("m"+strconv.Itoa(n), payload))
 }
 
 func (s *keyedSystem) startReplica(replica int) error {
-	subscriber, err := s.subscriber(replica)
+	subscriber, err := s.broker.subscriber(s, replica)
 	if err != nil {
 		return err
 	}
@@ -142,7 +107,7 @@ func (s *keyedSystem) startReplica(replica int) error {
 		OrderingKey: func(msg *message.Message) string { return strconv.Itoa(payloadOf(msg).Key) },
 		Retry:       router.Retry{Tries: 1, Pauses: []time.Duration{10 * time.Millisecond}, MaxAttempts: 1000},
 	}
-	if s.serial[replica] {
+	if s.serial[replica] || s.cfg.RecordKeys {
 		cfg.OrderingKey = nil
 	}
 	if s.cfg.Nacks {
@@ -176,36 +141,10 @@ func (s *keyedSystem) stopReplica(replica int, v verdict, meanwhile func()) (err
 	go func() { stopped <- s.replicas[replica].stop() }()
 	defer func() { // deferred, because rapid ends a sequence with a panic
 		s.app.releaseReplica(replica, v)
-		err = errors.Join(<-stopped, s.awaitNoConsumer())
+		err = errors.Join(<-stopped, s.broker.awaitStopped(s))
 	}()
 	time.Sleep(handover)
 	meanwhile()
 	time.Sleep(handover)
 	return nil
-}
-
-// awaitNoConsumer waits until the broker has removed the consumers of a stopped sole replica.
-// Without a single active consumer, the order holds only if the next process starts afterward.
-func (s *keyedSystem) awaitNoConsumer() error {
-	for deadline := time.Now().Add(*timeout); s.cfg.Replicas == 1; time.Sleep(time.Millisecond) {
-		queue, err := s.broker.channel.QueueDeclarePassive(s.queue, true, false, false, false, nil)
-		if err != nil || queue.Consumers == 0 {
-			return err
-		}
-		if time.Now().After(deadline) {
-			return errors.New("the broker keeps the consumer of a stopped replica")
-		}
-	}
-	return nil
-}
-
-// reconnect cuts a replica's broker connection. Its handlers keep running while their messages are redelivered.
-func (s *keyedSystem) reconnect(replica int) error {
-	s.broker.proxies[replica].Cut()
-	err := s.broker.proxies[replica].Proxy.Restore()
-	time.Sleep(handover)
-	for _, run := range s.app.running() {
-		run.disconnected = run.disconnected || run.replica == replica
-	}
-	return err
 }

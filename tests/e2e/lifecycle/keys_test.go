@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
 
 // B15: on RabbitMQ, different ordering keys run in parallel and each key runs in queue order.
@@ -21,11 +22,19 @@ import (
 func TestB15_OrderedKeysMatchModel(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	t.Run("postgres", checkOrderedKeys) // named like the other models' subtests, for -run /ENGINE
+	// The subtest is named like those of the other models, for -run /ENGINE.
+	t.Run("postgres", func(t *testing.T) { checkOrderedKeys(t, openKeyedRabbitMQ(t)) })
 }
 
-func checkOrderedKeys(t *testing.T) {
-	db, broker, counts := openDatabase(t, "postgres"), openKeyedBroker(t), coverage{}
+// B16: the same model holds on Kafka, where all replicas consume.
+func TestB16_KafkaKeysMatchModel(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	t.Run("postgres", func(t *testing.T) { checkOrderedKeys(t, keyedKafka{t, kafkatest.New(t, 1)}, "switch") })
+}
+
+func checkOrderedKeys(t *testing.T, broker keyedBroker, required ...string) {
+	db, counts := openDatabase(t, "postgres"), coverage{}
 	rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
 		m := newKeyedMachine(t, db, broker, counts)
 		m.publish(t)
@@ -33,7 +42,7 @@ func checkOrderedKeys(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){"step": m.step})
 		m.drain()
 	})
-	counts.require(t, "publish", "duplicate", "reconnect", "restart", "pause", "parallel keys", string(succeed), string(fail))
+	counts.require(t, append(required, "publish", "duplicate", "reconnect", "restart", "pause", "parallel keys", string(succeed), string(fail))...)
 }
 
 const keyCount = 4
@@ -42,11 +51,14 @@ const keyCount = 4
 type keyedConfig struct {
 	Mode     string // transactional, shared, batch or leased
 	InFlight int
-	Replicas int // more than one replica needs a single active consumer
+	Replicas int // on RabbitMQ, more than one replica needs a single active consumer
 	Quorum   bool
 	Rescues  bool // a quorum queue's message is stored in the inbox after two deliveries
 	Nacks    bool // a failed message is nacked instead of stored in the retry queue
 	Switches bool // a restart switches the replica between parallel keys and one message at a time
+
+	Partitions int  // of the Kafka topic
+	RecordKeys bool // the record's key is the ordering key, instead of OrderingKey
 }
 
 // keyedMachine applies operations to the system, and checks its progress against the published messages.
@@ -63,16 +75,13 @@ type keyedMachine struct {
 	history    []string
 }
 
-func newKeyedMachine(t *rapid.T, db *database, broker *keyedBroker, counts coverage) *keyedMachine {
+func newKeyedMachine(t *rapid.T, db *database, broker keyedBroker, counts coverage) *keyedMachine {
 	m := &keyedMachine{t: t, counts: counts, cfg: keyedConfig{
 		Mode:     pick(t, "transactional", "transactional", "transactional", "shared", "batch", "leased"),
 		InFlight: pick(t, 32, 2), // with 2, the backlog exceeds the prefetch count
 		Replicas: pick(t, 1, 2, 2),
-		Quorum:   oneIn(t, 3),
-		Nacks:    oneIn(t, 2),
 	}}
-	m.cfg.Rescues = m.cfg.Quorum && oneIn(t, 2)
-	m.cfg.Switches = m.cfg.Replicas > 1 && oneIn(t, 2)
+	broker.draw(t, &m.cfg)
 	m.logf("config: %s", describe(m.cfg))
 	m.must(db.clear())
 	m.sys = newKeyedSystem(m.cfg, db, broker)
@@ -134,7 +143,7 @@ func (m *keyedMachine) release(t *rapid.T) {
 func (m *keyedMachine) reconnect(t *rapid.T) {
 	r := m.drawReplica(t)
 	m.record("reconnect", "replica", r)
-	m.must(m.sys.reconnect(r))
+	m.must(m.sys.broker.reconnect(m.sys, r))
 	m.release(t)
 }
 

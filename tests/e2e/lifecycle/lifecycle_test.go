@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rcrowley/go-metrics"
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
@@ -45,6 +46,7 @@ func TestMain(m *testing.M) {
 			panic(err)
 		}
 	}
+	metrics.UseNilMetrics = true // sarama's metrics start a goroutine that never ends
 	servicetest.VerifyTestMain(m)
 }
 
