@@ -129,13 +129,15 @@ verify: api ## Check modules, formatting, generated code and API compatibility
 
 # SEED selects the faults and their order. BROKEN=inbox-off runs a deliberately broken program, which must end with
 # a violation; an unknown value lists the variants. DATABASE=mariadb uses MariaDB instead of Postgres.
+# BROKER=kafka uses Kafka instead of RabbitMQ. With ARGS=-switch, it switches from watermill-kafka and back.
 SEED    ?= $(shell date +%s)
 MINUTES ?= 1
 DATABASE ?= postgres
+BROKER  ?= rabbitmq
 
 .PHONY: faults
-faults: ## Inject random faults into producers, consumers and servers: SEED=n MINUTES=m
-	go run ./tests/e2e/faults/run -seed $(SEED) -minutes $(MINUTES) -broken "$(BROKEN)" -database "$(DATABASE)"
+faults: ## Inject random faults into producers, consumers and servers: SEED=n MINUTES=m BROKER=kafka
+	go run ./tests/e2e/faults/run -seed $(SEED) -minutes $(MINUTES) -broken "$(BROKEN)" -database "$(DATABASE)" -broker "$(BROKER)" $(ARGS)
 
 # BENCH="-run '^F' -rounds 3 -json bench.json -chart bench.svg" selects cases and saves the results.
 .PHONY: bench

@@ -24,18 +24,24 @@ type check struct {
 	query     string
 }
 
+// checks returns the checks of a run on RabbitMQ.
 func checks(e engine) []check {
-	names, consumers := strings.Join(consumers, `' AS name UNION ALL SELECT '`), list(consumers)
+	// The observer shows that the first copies of a key's orders reach the queues in the order
+	// of their numbers. Later copies are duplicates, which have no effect.
+	parcels := check{effectsInverted, true, inversions(fmt.Sprintf(`"key", floor(n / %d)`, ordersPerParcel), tracking)}
+	return append(commonChecks(e, consumers, []string{shipping, observer}), parcels)
+}
+
+// commonChecks requires one effect per order from all consumers, and the order of each key from the ordered ones.
+func commonChecks(e engine, all, ordered []string) []check {
+	names, consumers := strings.Join(all, `' AS name UNION ALL SELECT '`), list(all)
 	const waits = `concat_ws(' ', state, 'attempt', attempt, 'due', due_at, 'leased until', lease_until, last_error)`
 	return []check{
 		{effectDoubled, true, `
 			SELECT consumer, id, concat(count(*), ' times') FROM effects WHERE consumer IN ` + consumers + ` GROUP BY consumer, id HAVING count(*) > 1`},
 		{"effect without a commit", true, `
 			SELECT consumer, id, '' FROM effects AS e WHERE consumer IN ` + consumers + ` AND NOT EXISTS (SELECT 1 FROM orders AS o WHERE o.id = e.id)`},
-		{effectsInverted, true, inversions(`"key"`, shipping, observer)},
-		// The observer shows that the first copies of a key's orders reach the queues in the order
-		// of their numbers. Later copies are duplicates, which have no effect.
-		{effectsInverted, true, inversions(fmt.Sprintf(`"key", floor(n / %d)`, ordersPerParcel), tracking)},
+		{effectsInverted, true, inversions(`"key"`, ordered...)},
 		{effectLost, false, `
 			SELECT c.name, o.id, '' FROM orders AS o CROSS JOIN (SELECT '` + names + `' AS name) AS c
 			WHERE NOT EXISTS (SELECT 1 FROM effects AS e WHERE e.id = o.id AND e.consumer = c.name)`},
@@ -65,8 +71,8 @@ type violation struct {
 }
 
 // violations gives a few of each kind. While the system works only some promises can be checked.
-func violations(ctx context.Context, db *sql.DB, e engine, drained bool) (found []violation, err error) {
-	for _, c := range checks(e) {
+func violations(ctx context.Context, db *sql.DB, checks []check, drained bool) (found []violation, err error) {
+	for _, c := range checks {
 		if !c.always && !drained {
 			continue
 		}

@@ -39,6 +39,11 @@ func forward(ctx context.Context, s *stack, ready func()) error {
 	if err != nil {
 		return err
 	}
+	return s.forwardTo(ctx, publisher, ready)
+}
+
+// forwardTo runs a forwarder, and then closes the publisher.
+func (s *stack) forwardTo(ctx context.Context, publisher message.Publisher, ready func()) error {
 	f, err := outboxstore.NewForwarder(s.outbox, publisher, outboxstore.ForwarderConfig{
 		Workers: 2 * inFlight, Lease: lease, Poll: 100 * time.Millisecond, MaxPause: 2 * time.Second, Logger: s.logger,
 	})
@@ -56,10 +61,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 		UnitOfWork: s.work, Inbox: s.inbox, Outbox: s.outbox, Accepted: accepted,
 		Retry: router.Retry{Interval: 10 * time.Millisecond}, CloseTimeout: 20 * time.Second,
 	}
-	if s.inboxOff {
-		cfg.EnableInbox = router.Off
-	}
-	r, err := router.New(cfg, s.logger)
+	r, err := s.newRouter(cfg)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,8 @@ const (
 	producer  = "producer"
 	forwarder = "forwarder"
 	consumer  = "consumer"
+
+	kafkaService = "service"
 )
 
 // Two of each role work, so that what one leaves behind meets another one that goes on.

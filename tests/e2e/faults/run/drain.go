@@ -24,7 +24,7 @@ func (s *site) work(ctx context.Context) (w work, err error) {
 		(SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased')),
 		(SELECT count(*) FROM effects)`).Scan(&w.outbox, &w.inbox, &w.effects)
 	if err == nil {
-		w.queues, err = waiting(s.rabbitmq.URL, s.topics)
+		w.queues, err = s.waiting(ctx)
 	}
 	return w, err
 }
@@ -32,7 +32,7 @@ func (s *site) work(ctx context.Context) (w work, err error) {
 // drain waits until everything is done that was begun, or nothing moves any more. What was delivered and
 // not acknowledged cannot be seen from outside while processes have it, so they are stopped and what they
 // give back is looked at; it is work too. When nothing moves any more, that is a violation.
-func (s *site) drain(ctx context.Context) ([]violation, error) {
+func (s *site) drain(ctx context.Context, roles ...string) ([]violation, error) {
 	last, moved := work{}, time.Now()
 	for {
 		if err := s.settle(ctx, &last, &moved); err != nil {
@@ -44,13 +44,13 @@ func (s *site) drain(ctx context.Context) ([]violation, error) {
 			}
 			return []violation{{what: "not drained", details: fmt.Sprintf("%+v", last)}}, nil
 		}
-		if err := s.finish(ctx, consumer, forwarder); err != nil {
+		if err := s.finish(ctx, roles...); err != nil {
 			return nil, err
 		}
 		if left, err := s.work(ctx); err != nil || left.nothingLeft() {
 			return nil, err
 		}
-		s.start(consumer, forwarder)
+		s.start(roles...)
 	}
 }
 

@@ -49,7 +49,7 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 			effect(billing, "one")
 			effect(mailing, "never")
 
-			found, err := violations(t.Context(), db, e, true)
+			found, err := violations(t.Context(), db, checks(e), true)
 			require.NoError(t, err)
 			h, err := openHistory(filepath.Join(t.TempDir(), "history.tsv"), "-")
 			require.NoError(t, err)

@@ -6,20 +6,25 @@
 // more. Meanwhile a history is recorded. At the end the faults stop, the system drains, and the history is
 // checked: see checks.go. A violation is printed with the seed and the shortest history that shows it.
 //
+// With -broker kafka it runs on Postgres and Kafka instead: see kafka_trial.go.
+//
 // With -broken the program is wrong in one way, which the checks must find: see variants.go.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -48,6 +53,9 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	broken := flags.String("broken", "", "run a program that is wrong in one way: "+strings.Join(variantNames(), ", "))
 	before := flags.String("before", "", "play a rolling deployment through: this program, built at the commit of an earlier release")
 	database := flags.String("database", defaultEngine, "postgres or mariadb")
+	broker := flags.String("broker", "rabbitmq", "rabbitmq or kafka; Kafka is kfake, or the cluster in "+kafkatest.Variable)
+	messages := flags.Int64("messages", defaultMessages, "on Kafka: the minimum number of orders, spread over at least -minutes")
+	switches := flags.Bool("switch", false, "on Kafka: switch from watermill-kafka to router/kafka and back, instead of random faults")
 	if err := flags.Parse(args); err != nil {
 		return statusFailed
 	}
@@ -59,7 +67,16 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		_, _ = fmt.Fprintln(out, "faults: -database is postgres or mariadb, and postgres where -before is given")
 		return statusFailed
 	}
-	servers, err := services.Start(ctx, services.Options{Only: []string{*database, "rabbitmq"}, Private: true, Install: true, Log: out})
+	t := trial{
+		seed: *seed, lasts: time.Duration(*minutes * float64(time.Minute)), broken: *broken, before: *before, out: out,
+		kafka: *broker == "kafka", messages: *messages, switches: *switches,
+	}
+	needed, err := t.servers(*broker, *database)
+	if err != nil {
+		_, _ = fmt.Fprintln(out, "faults:", err)
+		return statusFailed
+	}
+	servers, err := services.Start(ctx, services.Options{Only: needed, Private: true, Install: true, Log: out})
 	if err != nil {
 		_, _ = fmt.Fprintln(out, err)
 		return statusFailed
@@ -69,10 +86,8 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		_, _ = fmt.Fprintln(out, err)
 		return statusFailed
 	}
-	status := trial{
-		seed: *seed, lasts: time.Duration(*minutes * float64(time.Minute)), broken: *broken, before: *before, dir: dir, out: out,
-		database: servers.Server(*database), rabbitmq: servers.Server("rabbitmq"),
-	}.run(ctx)
+	t.dir, t.database, t.rabbitmq = dir, servers.Server(*database), servers.Server("rabbitmq")
+	status := t.run(ctx)
 	if err := servers.Stop(); err != nil {
 		_, _ = fmt.Fprintln(out, err)
 		status = max(status, statusFailed)
@@ -81,4 +96,19 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		_ = os.RemoveAll(dir)
 	}
 	return status
+}
+
+// servers validates the flags that depend on the broker, and returns the servers to start.
+func (t trial) servers(broker, database string) ([]string, error) {
+	switch {
+	case broker == "rabbitmq" && !t.switches:
+		return []string{database, broker}, nil
+	case !t.kafka:
+		return nil, errors.New("-broker must be rabbitmq or kafka, and kafka with -switch")
+	case database != defaultEngine || t.before != "" || t.messages < 500:
+		return nil, errors.New("-broker kafka needs -database postgres, -messages of at least 500, and no -before")
+	case t.broken != "" && (t.switches || !slices.Contains(kafkaVariants, t.broken)):
+		return nil, fmt.Errorf("on Kafka, -broken excludes -switch and must be one of: %s", strings.Join(kafkaVariants, ", "))
+	}
+	return []string{database}, nil
 }

@@ -99,6 +99,16 @@ func (m *member) failed(err error) bool {
 	return false
 }
 
+// pid returns the ID of the running process, or 0.
+func (m *member) pid() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.cmd == nil || m.cmd.Process == nil || m.killed {
+		return 0
+	}
+	return m.cmd.Process.Pid
+}
+
 // signal sends a signal to the process, if there is one at the moment.
 func (m *member) signal(s syscall.Signal) {
 	m.mu.Lock()

@@ -26,6 +26,8 @@ const (
 // order is what the messages carry.
 type order struct {
 	ID string `json:"id"` // begins with key and number, for whoever reads a history
+	// Failures is the number of attempts that fail in each Kafka consumer.
+	Failures int `json:"failures,omitempty"`
 }
 
 func orderOf(msg *message.Message) (o order) {
@@ -86,7 +88,7 @@ func (s *stack) place(ctx context.Context, publisher message.Publisher, key stri
 		if err != nil {
 			return err
 		}
-		o := order{fmt.Sprintf("%s#%d-%s", key, n, watermill.NewShortUUID())}
+		o := order{ID: fmt.Sprintf("%s#%d-%s", key, n, watermill.NewShortUUID())}
 		result, err := tx.ExecContext(ctx, s.engine.sql(s.engine.insertOrder), key, n, o.ID, s.Name)
 		if err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver of the Kafka services
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -29,11 +30,12 @@ type assignment struct {
 	Clock                                       time.Duration // by which the process's clock is wrong
 	Database                                    string        // of engines; "" is Postgres
 	Quorum                                      bool          // the queue of the consumer tracking is a quorum queue
+	Kafka                                       kafkaAssignment
 }
 
 // roles are what a process may be. Each works until ctx ends, and calls ready when it has begun.
 var roles = map[string]func(ctx context.Context, s *stack, ready func()) error{
-	producer: produce, forwarder: forward, consumer: consume,
+	producer: produce, forwarder: forward, consumer: consume, kafkaService: serveKafka,
 }
 
 // stack is what every role works with.
@@ -54,6 +56,9 @@ func newStack(given assignment, stderr io.Writer) (*stack, error) {
 	d, err := s.breaks(s.engine.dialect)
 	if err != nil {
 		return nil, err
+	}
+	if given.Kafka.Brokers != nil { // these runs are large, and pgx caches statements
+		s.engine.open = func(dsn string) (*sql.DB, error) { return sql.Open("pgx", dsn) }
 	}
 	if s.db, err = s.engine.open(given.DSN); err != nil {
 		return nil, err

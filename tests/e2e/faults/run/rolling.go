@@ -47,17 +47,21 @@ func (t trial) roll(ctx context.Context, place *site) error {
 	return ctx.Err()
 }
 
-// printTotals prints the number of doubled and lost effects after the drain.
+// printTotals prints the number of doubled and lost effects, and of keys out of order, after the drain.
 func (t trial) printTotals(ctx context.Context, place *site) error {
 	totals := map[string]int{}
-	for _, c := range checks(place.engine) {
+	for _, c := range place.checks {
+		query := `SELECT count(*) FROM (` + c.query + `) AS v`
+		if c.violation == effectsInverted {
+			query = `SELECT count(DISTINCT key) FROM (` + c.query + `) AS v JOIN orders USING (id)`
+		}
 		var n int
-		if err := place.db.QueryRowContext(ctx, `SELECT count(*) FROM (`+c.query+`) AS v`).Scan(&n); err != nil {
+		if err := place.db.QueryRowContext(ctx, query).Scan(&n); err != nil {
 			return fmt.Errorf("check %q: %w", c.violation, err)
 		}
-		totals[c.violation] = n
+		totals[c.violation] += n
 	}
-	_, _ = fmt.Fprintf(t.out, "faults: double=%d lost=%d\n", totals[effectDoubled], totals[effectLost])
+	_, _ = fmt.Fprintf(t.out, "faults: double=%d lost=%d keys_out_of_order=%d\n", totals[effectDoubled], totals[effectLost], totals[effectsInverted])
 	return nil
 }
 

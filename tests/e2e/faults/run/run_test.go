@@ -23,6 +23,7 @@ func TestMain(m *testing.M) {
 // where that is promised, and nothing is left behind. `make faults` does the same for longer, and has more
 // programs that are wrong: checks that find nothing in those would prove nothing.
 func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {
+	t.Parallel()
 	postgres, rabbitmq := servicetest.PrivatePostgres(t), servicetest.PrivateRabbitMQ(t)
 	for _, test := range []struct {
 		broken   string

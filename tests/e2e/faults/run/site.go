@@ -21,6 +21,8 @@ type site struct {
 	database, rabbitmq *server
 	db                 *sql.DB // past all proxies
 	topics             string  // what their names begin with
+	checks             []check
+	waiting            func(context.Context) (int, error) // counts the messages in the broker
 	history            *history
 	members            []*member
 	disk, table        sync.Mutex // held by the fault that has them
@@ -48,19 +50,27 @@ func (s *server) start(ctx context.Context) (err error) {
 	return err
 }
 
-// newSite prepares everything but the processes. The caller leaves it, also when it fails.
-func newSite(ctx context.Context, t trial, common assignment) (s *site, err error) {
+// newDatabaseSite prepares the history and the database. The caller calls leave, also after an error.
+func newDatabaseSite(ctx context.Context, t trial) (s *site, dsn string, err error) {
 	s = &site{engine: engines[t.database.Name()], database: &server{Server: t.database}, rabbitmq: &server{Server: t.rabbitmq}, seen: map[string]bool{}}
 	s.topics = "faults_" + strings.ToLower(rand.Text()[:10])
-	common.History, common.Topics = filepath.Join(t.dir, "history.tsv"), s.topics
-	if s.history, err = openHistory(common.History, "-"); err != nil {
-		return s, err
+	if s.history, err = openHistory(filepath.Join(t.dir, "history.tsv"), "-"); err != nil {
+		return s, "", err
 	}
 	s.leaving = append(s.leaving, s.history.file.Close)
-	address, err := s.createDatabase(ctx)
+	dsn, err = s.createDatabase(ctx)
+	return s, dsn, err
+}
+
+// newSite prepares everything but the processes. The caller leaves it, also when it fails.
+func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
+	s, address, err := newDatabaseSite(ctx, t)
 	if err != nil {
 		return s, err
 	}
+	common.History, common.Topics = s.history.file.Name(), s.topics
+	s.checks = checks(s.engine)
+	s.waiting = func(context.Context) (int, error) { return waiting(t.rabbitmq.URL, s.topics) }
 	if err := declareQueues(t.rabbitmq.URL, s.topics, common.Quorum); err != nil {
 		return s, err
 	}
@@ -125,7 +135,7 @@ func (s *site) violations(ctx context.Context) ([]violation, error) {
 			return nil, err
 		}
 	}
-	return violations(ctx, s.db, s.engine, true)
+	return violations(ctx, s.db, s.checks, true)
 }
 
 // await waits until so many orders are committed, or ctx ends. The database may be away.

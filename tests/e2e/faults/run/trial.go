@@ -25,15 +25,22 @@ type trial struct {
 	database, rabbitmq *services.Server
 	dir                string // for the history and what the processes print
 	out                io.Writer
+
+	kafka    bool  // use Kafka instead of RabbitMQ
+	messages int64 // on Kafka: the minimum number of orders
+	switches bool  // on Kafka: a rolling switch of clients replaces the random faults
 }
+
+// random returns one of the seed's independent sequences.
+func (t trial) random(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(t.seed, stream)) }
 
 // run prints what has happened, and gives the exit status.
 func (t trial) run(ctx context.Context) int {
-	random := rand.New(rand.NewPCG(t.seed, 0))
-	clock := time.Duration(random.Int64N(int64(48*time.Hour))) - 24*time.Hour
-	_, _ = fmt.Fprintf(t.out, "faults: seed %d, %s, the clock of %s-2 is wrong by %s\n", t.seed, t.lasts, producer, clock.Round(time.Minute))
-	count := newCounter()
-	found, err := t.try(ctx, assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0}, count)
+	count, try := newCounter(), t.try
+	if t.kafka {
+		try = t.tryKafka
+	}
+	found, err := try(ctx, count)
 	_, _ = fmt.Fprintf(t.out, "%s\n", count)
 	if err != nil {
 		_, _ = fmt.Fprintf(t.out, "faults: seed %d: %v\n", t.seed, err)
@@ -50,8 +57,10 @@ func (t trial) run(ctx context.Context) int {
 	return statusOK
 }
 
-func (t trial) try(ctx context.Context, common assignment, count *counter) (found []violation, err error) {
-	place, err := newSite(ctx, t, common)
+func (t trial) try(ctx context.Context, count *counter) (found []violation, err error) {
+	clock := time.Duration(t.random(0).Int64N(int64(48*time.Hour))) - 24*time.Hour
+	_, _ = fmt.Fprintf(t.out, "faults: seed %d, %s, the clock of %s-2 is wrong by %s\n", t.seed, t.lasts, producer, clock.Round(time.Minute))
+	place, err := newSite(ctx, t, assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0})
 	defer func() { err = errors.Join(err, place.leave()) }()
 	if err != nil {
 		return nil, err
@@ -72,7 +81,7 @@ func (t trial) try(ctx context.Context, common assignment, count *counter) (foun
 		if err := place.finish(ctx, producer); err != nil {
 			return nil, err
 		}
-		if found, err = place.drain(ctx); err != nil {
+		if found, err = place.drain(ctx, consumer, forwarder); err != nil {
 			return nil, err
 		}
 		broken, err := place.violations(ctx)
@@ -102,7 +111,7 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 		return place.await(timed, enough)
 	})
 	for i := range uint64(2) {
-		h := &hand{site: place, Rand: rand.New(rand.NewPCG(t.seed, 1+i)), first: i == 0}
+		h := &hand{site: place, Rand: t.random(1 + i), first: i == 0}
 		group.Go(func() error {
 			defer cancel()
 			return h.inject(timed, count)
@@ -111,7 +120,7 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 	group.Go(func() error {
 		for len(found) == 0 && timed.Err() == nil {
 			pause(timed, 5*time.Second)
-			found, _ = violations(timed, place.db, place.engine, false) // the database may be away just now
+			found, _ = violations(timed, place.db, place.checks, false) // the database may be away just now
 		}
 		cancel()
 		return nil

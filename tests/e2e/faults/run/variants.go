@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/faults/mistakes"
 )
 
@@ -23,8 +24,10 @@ type variant struct {
 	publishes bool
 	// noReceipt lets a process mark an accepted message as handled that has lost it to another one.
 	noReceipt bool
-	// noOrderingKey lets the consumer tracking handle the messages of a key in parallel.
+	// noOrderingKey lets the consumer tracking, or the Kafka consumers, handle the messages of a key in parallel.
 	noOrderingKey bool
+	// forgetsRetries acks a failed message without storing it.
+	forgetsRetries bool
 }
 
 const (
@@ -34,6 +37,7 @@ const (
 	publishedBefore  = "published-before-commit"
 	completedWithout = "completed-without-receipt"
 	unordered        = "no-ordering-key"
+	forgottenRetry   = "forgotten-retry"
 )
 
 // variants are the negative controls, by the name that -broken takes.
@@ -45,9 +49,24 @@ var variants = map[string]variant{
 	publishedBefore:  {publishes: true},
 	completedWithout: {noReceipt: true},
 	unordered:        {noOrderingKey: true},
+	forgottenRetry:   {forgetsRetries: true},
 }
 
+// kafkaVariants are the variants that also apply to Kafka.
+var kafkaVariants = []string{forgottenRetry, inboxOff, unordered}
+
 func variantNames() []string { return slices.Sorted(maps.Keys(variants))[1:] }
+
+// newRouter applies the variant to cfg.
+func (s *stack) newRouter(cfg router.Config) (*router.Router, error) {
+	if s.inboxOff {
+		cfg.EnableInbox = router.Off
+	}
+	if s.forgetsRetries {
+		cfg.Inbox = mistakes.Forgetful{Store: s.inbox}
+	}
+	return router.New(cfg, s.logger)
+}
 
 // breaks gives the dialect with or without the check of the receipt.
 func (v variant) breaks(d dialect.Dialect) (dialect.Dialect, error) {
