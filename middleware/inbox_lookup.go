@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -90,7 +91,9 @@ func retryLookup(ctx context.Context, closing <-chan struct{}, logError func(err
 		if err == nil {
 			return nil
 		}
-		logError(err)
+		if !errors.Is(ctx.Err(), context.Canceled) { // a canceled delivery is not a database failure
+			logError(err)
+		}
 		if !timeutil.Sleep(ctx, delay, closing) {
 			return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 		}

@@ -302,6 +302,27 @@ func TestA5_A20_A21_ContextOfASharingMessageEnds(t *testing.T) {
 	}
 }
 
+func TestA21_CanceledMessagesLeaveTheirTransactionTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSharing(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		all := messages(t, "a b c d e f g h")
+		for _, msg := range all[:6] {
+			msg.SetContext(ctx)
+		}
+		results := s.deliver(t, s.handler(func(*message.Message) ([]*message.Message, error) {
+			cancel()
+			return nil, nil
+		}), all...)
+		for _, err := range results[:6] {
+			require.ErrorIs(t, err, context.Canceled)
+		}
+		require.Contains(t, s.runs, "g h")
+		s.requireEffects(t, "g", "h")
+	})
+}
+
 // A20, A21: what waits for its transaction does not wait longer than its context.
 func TestA20_A21_ContextEndsInLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

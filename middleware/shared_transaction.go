@@ -81,6 +81,7 @@ func (s *sharer) together(members []*member) (left []*member) {
 		members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
 			// Also remove duplicates of a failed message, which would fail too.
 			failed := slices.ContainsFunc(t.failed, func(f *member) bool { return f.key.MessageID == m.key.MessageID })
+			failed = failed || m.ctx.Err() != nil // a rebalance cancels more messages than there are rounds
 			switch {
 			case failed && t.outcomes == nil && m.ctx.Err() != nil:
 				m.release() // do not keep a canceled message while the others wait for a slot
