@@ -39,7 +39,11 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 		}
 	}
 	if how.Summarize != nil && s.has("summarize_stored") {
-		how.Summarize(s.summarize(ctx, p.Key.Consumer))
+		summary := s.summarize(ctx, p.Key.Consumer)
+		how.Summarize(summary)
+		if l, ok := newLookupCall(&p, &opts.Details); ok && summary.RulesOut(l.id, l.keys[:]...) {
+			return false, false, nil
+		}
 	}
 	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
 	if err != nil {

@@ -55,11 +55,12 @@ func (e *executor) newProbe(ctx context.Context) *delivery.Delivery {
 func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		if a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+		d := delivery.In(ctx)
+		if d == nil || a.ids.OnlyUUID && msg.UUID == d.Entry().UUID || a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
 			return next(msg)
 		}
 		key := keyOf(msg, a.cfg.InboxConfig)
-		if key.MessageID == delivery.In(ctx).Entry().Key.MessageID || key.Validate() != nil { // queueIfBlocked has checked the delivered ID
+		if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil { // queueIfBlocked has checked the delivered ID
 			return next(msg)
 		}
 		stored, err := a.readCopy(uow.Detach(ctx), key)

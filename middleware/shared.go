@@ -119,6 +119,7 @@ type sharer struct {
 
 	queue          // its mutex also guards the fields below
 	leaders        map[*leader]bool
+	late           *time.Timer   // calls releaseLate; not nil while messages are queued
 	handlerTime    time.Duration // moving average of the fastest handler run per transaction
 	suspendedUntil time.Time     // sharing is suspended until this time
 	measured       bool          // a shared transaction has succeeded
@@ -174,15 +175,8 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 		return s.single(m)
 	}
 	var v answer
-	late := time.NewTimer(maxQueueWait)
-	defer late.Stop()
 	select {
 	case v = <-m.answer:
-	case <-late.C:
-		if s.leave(m) {
-			return s.single(m)
-		}
-		v = <-m.answer
 	case <-m.ctx.Done():
 		if s.leave(m) {
 			return nil, s.cfg.UnitOfWork.expired(msg, "while the message was queued for a shared transaction", m.ctx.Err())
@@ -228,13 +222,34 @@ func (s *sharer) join(m *member) bool {
 	if enough && !led {
 		return false
 	}
-	s.waiting = append(s.waiting, m)
+	if s.waiting = append(s.waiting, m); s.late == nil {
+		s.late = time.AfterFunc(maxQueueWait, s.releaseLate)
+	}
 	if !enough && (!led || len(s.waiting) >= share) {
 		l := &leader{since: now}
 		s.leaders[l] = true
 		go s.lead(l)
 	}
 	return true
+}
+
+// releaseLate gives a separate transaction to each message that has been queued for maxQueueWait.
+func (s *sharer) releaseLate() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, next := time.Now(), maxQueueWait
+	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
+		left := maxQueueWait - now.Sub(m.queued)
+		if left > 0 {
+			next = min(next, left)
+			return false
+		}
+		m.release()
+		return true
+	})
+	if s.late = nil; len(s.waiting) > 0 {
+		s.late = time.AfterFunc(next, s.releaseLate)
+	}
 }
 
 // led reports whether a goroutine that runs shared transactions is likely to take the queued
@@ -310,6 +325,9 @@ func (s *sharer) take(l *leader) (taken []*member) {
 	l.taken = 0
 	if len(s.waiting) == 0 {
 		delete(s.leaders, l)
+		if s.late != nil && s.late.Stop() {
+			s.late = nil
+		}
 		return nil
 	}
 	s.sort()

@@ -11,12 +11,22 @@ type Summary struct {
 	IDs  map[string]bool // the IDs of all stored messages
 }
 
+// RulesOut reports whether no stored message has the ID or one of the ordering keys. id may be empty.
+func (s Summary) RulesOut(id string, keys ...string) bool {
+	for _, key := range keys {
+		if s.Keys[key] {
+			return false
+		}
+	}
+	return s.Keys != nil && (id == "" || s.IDs != nil && !s.IDs[id])
+}
+
 const (
 	// minSummaryWait is how long a message must have waited before it reads a Summary. Without a backlog,
 	// no other message could use the result.
 	minSummaryWait = 5 * time.Millisecond
 	// summaryInterval is the shortest time between two reads, and summaryBackoff that after a useless read.
-	summaryInterval = 20 * time.Millisecond
+	summaryInterval = 50 * time.Millisecond
 	summaryBackoff  = time.Second
 	// maxSummaryAge limits how long a waiting message can miss a later replay or Accept.
 	maxSummaryAge = 100 * time.Millisecond
@@ -60,16 +70,8 @@ func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 	}
 }
 
-// RulesOut reports whether no stored message has the ID or one of the ordering keys. id may be empty.
+// RulesOut is like [Summary.RulesOut], for a message that arrived at the given time.
 func (s *Summaries) RulesOut(arrived, now time.Time, id string, keys ...string) bool {
 	r := s.last.Load()
-	if r == nil || r.Keys == nil || !r.began.After(arrived) || now.Sub(r.began) > maxSummaryAge || r.changes != s.changes.Load() {
-		return false
-	}
-	for _, key := range keys {
-		if r.Keys[key] {
-			return false
-		}
-	}
-	return id == "" || r.IDs != nil && !r.IDs[id]
+	return r != nil && r.began.After(arrived) && now.Sub(r.began) <= maxSummaryAge && r.changes == s.changes.Load() && r.RulesOut(id, keys...)
 }

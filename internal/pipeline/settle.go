@@ -20,7 +20,11 @@ import (
 // original message is acked or nacked only after the commit or rollback.
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		growStack(false)
+		if s.Shared == nil {
+			growStack[handlerRoom](false)
+		} else {
+			growStack[waitingRoom](false)
+		}
 		delivery.AfterDecorators(msg, !s.CustomID)
 		ctx, delivered, state := msg.Context(), delivery.Capture(msg), redelivery{began: time.Now()}
 		for {
@@ -65,9 +69,13 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 	return produced, nil
 }
 
-// stackRoom is the goroutine stack space that handling a message needs, including the calls into
-// the database driver. The runtime rounds the stack up to 32 KiB.
-const stackRoom = 17 << 10
+type (
+	// handlerRoom is the goroutine stack space that handling a message needs, including the calls into
+	// the database driver. The runtime rounds the stack up to 32 KiB.
+	handlerRoom [17 << 10]byte
+	// waitingRoom is enough for a message whose handler runs in the goroutine of a shared transaction.
+	waitingRoom [9 << 10]byte
+)
 
 // growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
 // message, and copying its stack at every doubling is expensive; see BenchmarkChain in package middleware.
@@ -75,18 +83,18 @@ const stackRoom = 17 << 10
 // Entering the function reserves the array. Pass false, so that the array is not also cleared.
 //
 //go:noinline
-func growStack(use bool) byte {
+func growStack[Room handlerRoom | waitingRoom](use bool) byte {
 	if !use {
 		return 0
 	}
-	var room [stackRoom]byte
-	return touch(&room)
+	var room Room
+	return touch(&room[0])
 }
 
 // touch uses the array of growStack, so that the compiler does not optimize it away.
 //
 //go:noinline
-func touch(room *[stackRoom]byte) byte { return room[0] }
+func touch(room *byte) byte { return *room }
 
 var (
 	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction

@@ -19,25 +19,39 @@ const (
 
 // Tracer starts the spans of one messaging operation with the global tracer provider.
 type Tracer struct {
-	tracer    trace.Tracer
-	operation string
-	kind      trace.SpanStartOption
-	off       bool // the provider is a noop.TracerProvider
+	tracer      trace.Tracer
+	operation   string
+	kind        trace.SpanStartOption
+	off         bool                 // the provider is a noop.TracerProvider
+	placeholder trace.TracerProvider // set if the application has installed no provider yet
 }
 
 // NewTracer returns a tracer for an operation such as "process".
 func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	provider := otel.GetTracerProvider()
 	_, off := provider.(noop.TracerProvider)
-	return &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: trace.WithSpanKind(kind), off: off}
+	t := &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: trace.WithSpanKind(kind), off: off}
+	if TypeName(provider) == "global.tracerProvider" {
+		t.placeholder = provider
+	}
+	return t
 }
 
 // Start starts a span as a child of the trace context in a message's metadata. Samplers see the
-// results of describe. With a [noop.TracerProvider], describe is not called.
+// results of describe. Without a provider, describe is not called.
 func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe func() (topic string, attributes []attribute.KeyValue)) (context.Context, trace.Span) {
 	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(metadata))
 	if t.off {
 		return t.tracer.Start(ctx, t.operation)
+	}
+	if t.placeholder != nil && otel.GetTracerProvider() == t.placeholder {
+		ctx, span := t.tracer.Start(ctx, t.operation, t.kind)
+		if span.IsRecording() { // automatic instrumentation needs no provider
+			topic, attributes := describe()
+			span.SetName(t.name(topic))
+			span.SetAttributes(attributes...)
+		}
+		return ctx, span
 	}
 	topic, attributes := describe()
 	options := []trace.SpanStartOption{t.kind, trace.WithAttributes(attributes...)}

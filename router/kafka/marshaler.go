@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -41,12 +42,21 @@ func (DefaultMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Record
 // Unmarshal never fails. If a header occurs several times, its last value is used.
 func (DefaultMarshaler) Unmarshal(r *kgo.Record) (*message.Message, error) {
 	msg := message.NewMessage("", r.Value)
+	msg.UUID, msg.Metadata = readHeaders(r, msg.Metadata)
+	return msg, nil
+}
+
+// readHeaders returns the record's ID, and adds copies of its other headers to metadata, which may be nil.
+func readHeaders(r *kgo.Record, metadata message.Metadata) (id string, _ message.Metadata) {
 	for _, h := range r.Headers {
 		if h.Key == UUIDHeaderKey {
-			msg.UUID = string(h.Value)
-		} else {
-			msg.Metadata[h.Key] = string(h.Value)
+			id = string(h.Value)
+			continue
 		}
+		if metadata == nil {
+			metadata = message.Metadata{}
+		}
+		metadata[strings.Clone(h.Key)] = string(h.Value)
 	}
-	return msg, nil
+	return id, metadata
 }

@@ -20,22 +20,33 @@ import (
 // decode returns the record to schedule for fetched.
 func (q *subscription) decode(fetched *kgo.Record) *record {
 	r := &record{Record: describe(fetched)}
+	if q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.rules.KeyOf == nil { // no function needs a message yet
+		r.uuid, r.metadata = readHeaders(fetched, nil)
+	}
+	if r.orderingKey = string(r.Key); r.uuid != "" {
+		r.payload = bytes.Clone(fetched.Value)
+	} else {
+		q.decodeMessage(r, fetched)
+	}
+	r.size = len(r.Key) + len(r.uuid) + max(len(r.payload), len(fetched.Value))
+	for key, value := range r.metadata {
+		r.size += len(key) + len(value)
+	}
+	return r
+}
+
+func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	msg, err := q.unmarshal(fetched)
 	if err != nil {
 		r.unreadable = &delivery.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
 		msg, _ = DefaultMarshaler{}.Unmarshal(cloneRecord(fetched))
 		msg.UUID = cmp.Or(msg.UUID, r.unreadable.Position)
 	}
-	if r.orderingKey = string(r.Key); q.rules.KeyOf != nil {
+	if q.rules.KeyOf != nil {
 		msg.SetContext(introspect.WithRecord(q.ctx, r.Record))
 		r.orderingKey, r.keyed = q.rules.KeyOf(msg), err == nil
 	}
 	r.uuid, r.payload, r.metadata = msg.UUID, msg.Payload, msg.Metadata
-	r.size = len(r.Key) + len(r.uuid) + max(len(r.payload), len(fetched.Value))
-	for key, value := range r.metadata {
-		r.size += len(key) + len(value)
-	}
-	return r
 }
 
 // retryDecoding runs the unmarshaler again for an unreadable record.

@@ -42,13 +42,14 @@ type subscription struct {
 	scheduler  *scheduler
 	member     atomic.Pointer[member] // nil until connect has succeeded
 	nacked     atomic.Int64           // see nackDelay
+	unacked    chan sent              // to an idle call of awaitAcks
 	deliveries sync.WaitGroup
 	ended      chan struct{} // closed when acks can no longer be committed
 }
 
 func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
 	q := &subscription{
-		Subscriber: s, topic: topic, out: make(chan *message.Message), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
+		Subscriber: s, topic: topic, out: make(chan *message.Message), unacked: make(chan sent), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
 		rules:      transport.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
 		suspension: &transport.Suspension{Safe: true, Requeue: func(msg *message.Message) { msg.Nack() }},
 	}
@@ -136,20 +137,42 @@ func (q *subscription) send(r *record) {
 	maps.Copy(msg.Metadata, r.metadata)
 	select {
 	case q.out <- msg:
-		q.deliveries.Go(func() {
-			acked := q.awaitAck(msg)
-			if cancel(); acked {
-				q.scheduler.finish(r)
-			} else {
-				q.redeliver(r)
-			}
-		})
+		select {
+		case q.unacked <- sent{r, msg, cancel}:
+		default:
+			q.deliveries.Go(func() { q.awaitAcks(sent{r, msg, cancel}) })
+		}
 		return
 	case <-r.partition.stopped:
 	case <-q.ctx.Done():
 	}
 	cancel()
 	q.scheduler.fail(r)
+}
+
+// sent is a delivery that awaits its ack.
+type sent struct {
+	record *record
+	msg    *message.Message
+	cancel context.CancelFunc
+}
+
+// awaitAcks settles d, and then further deliveries. A new goroutine for each would start with a stack
+// as large as those of the handlers.
+func (q *subscription) awaitAcks(d sent) {
+	for {
+		acked := q.awaitAck(d.msg)
+		if d.cancel(); !acked {
+			q.redeliver(d.record)
+			return
+		}
+		q.scheduler.finish(d.record)
+		select {
+		case d = <-q.unacked:
+		case <-q.ended:
+			return
+		}
+	}
 }
 
 // awaitAck keeps waiting after a revocation. If the partition returns, the record's redelivery must not
