@@ -214,7 +214,7 @@ type BatchConfig struct {
 // database connection.
 //
 // The subscription should have at least twice MaxMessages in flight. A subscriber of package
-// rabbitmq does so by default. Watermill's AMQP subscriber has one message in flight; use
+// rabbitmq or kafka does so by default. Watermill's AMQP subscriber has one message in flight; use
 // [Parallel] to raise that number.
 func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, cfg BatchConfig, fn middleware.BatchFunc) *message.Handler {
 	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: cfg.PublishTopic, batch: &cfg}

@@ -16,7 +16,7 @@ type PublisherConfig struct {
 	// Brokers lists the seed brokers, in the form host:port.
 	Brokers []string
 	// Marshaler encodes the messages. If a record's key is nil, the publisher sets it to the message's
-	// ordering key. An error rejects the message, unless it is classified otherwise, for example with
+	// ordering key. Only an ordering key makes the outbox publish messages in order. An error rejects the message, unless it is classified otherwise, for example with
 	// outboxstore.Unavailable. Defaults to [DefaultMarshaler].
 	Marshaler Marshaler
 	// Timeout is how long a message waits for Kafka's acknowledgment. Keep it below the forwarder's

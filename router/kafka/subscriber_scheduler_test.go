@@ -133,6 +133,18 @@ func TestB16_PartitionIsFullAtEitherLimit(t *testing.T) {
 	}
 }
 
+func TestB16_AllPartitionsShareALimitInBytes(t *testing.T) {
+	s, p := newScheduler(1), newPartition(t.Context(), func(bool) {})
+	addRecord(s, p, 0, "a", maxBytes/2)
+	require.True(t, s.needsRecords())
+	addRecord(s, newPartition(t.Context(), func(bool) {}), 0, "b", maxBytes/2)
+	require.False(t, s.needsRecords())
+	running := s.start()
+	s.stop(p)
+	s.finish(running)
+	require.Equal(t, maxBytes/2, s.bytes)
+}
+
 func TestB16_TruncatedRecordDoesNotCommitPastItsReplacement(t *testing.T) {
 	s, p := newScheduler(2), newPartition(t.Context(), func(bool) {})
 	addRecord(s, p, 10, "a", 1)

@@ -291,7 +291,7 @@ func (s *inboxStatements) purges(t *testing.T) {
 	require.Positive(t, removed)
 }
 
-// sharedLookup runs find_stored directly, because the store hides its errors with a fallback.
+// sharedLookup runs find_stored and summarize_stored directly, because the store hides their errors with a fallback.
 func (s *inboxStatements) sharedLookup(t *testing.T) {
 	t.Helper()
 	queries, err := s.work.Dialect().Load("retry.sql")
@@ -317,6 +317,18 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 			return err
 		}))
 		require.ElementsMatch(t, [][2]int{{2, 0}, {0, 3}}, found)
+
+		rows, err = conn.Query(ctx, queries["summarize_stored"], rowformat.RetryQueue(hostile), hostile)
+		require.NoError(t, err)
+		kinds := map[string]int{}
+		require.NoError(t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
+			var kind int
+			var text string
+			err := scan(&kind, &text)
+			kinds[text] = kind
+			return err
+		}))
+		require.Subset(t, kinds, map[string]int{hostile + "key": 1, key.MessageID: 2})
 		return nil
 	})
 }

@@ -141,6 +141,12 @@ var inboxOperations = []operation{
 		check(err)
 		equal(false, kept)
 	}},
+	{"inbox: summarize the stored messages", func(ctx context.Context, f *fixture) {
+		query := must(f.work.Dialect().Load("retry.sql"))["summarize_stored"]
+		check(sqlrows.Each(must(f.work.Look(ctx, query, retryQueue(subject.consumer), subject.consumer)), func(scan sqlrows.Scan) error {
+			return scan(new(int), new(string))
+		}))
+	}},
 	{"inbox: check several messages", func(ctx context.Context, f *fixture) {
 		keys, ids := []string{subject.topic + "-blocked-"}, []string{} // that key's backlog grows
 		for range page {

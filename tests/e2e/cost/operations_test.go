@@ -21,6 +21,7 @@ var inHandlers = slices.DeleteFunc(slices.Clone(operations), func(o operation) b
 	return !slices.Contains([]string{
 		"inbox: deduplicate", "inbox: renamed consumer", "inbox: lease", "inbox: count failures", "inbox: accept and handle",
 		"inbox: retry and replay a broker's message", "inbox: wait behind a retry", "inbox: check an ordering key", "inbox: check several messages",
+		"inbox: summarize the stored messages",
 		"inbox: reschedule, cancel, find and erase", "outbox: append and forward", "outbox: reschedule, cancel, find and erase",
 	}, o.name)
 })

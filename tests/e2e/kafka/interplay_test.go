@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -336,4 +337,43 @@ func changeID(next message.HandlerFunc) message.HandlerFunc {
 		m.UUID = "event-" + string(m.Payload)
 		return next(m)
 	}
+}
+
+func TestB16_ChainKeepsTheOrderOfAKey(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	chain, err := middleware.Chain(middleware.ChainConfig{
+		Inbox: s.store, InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }, Logger: s.log},
+		Retry: middleware.RetryConfig{Tries: 1}, Policy: middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Hour}},
+	})
+	require.NoError(t, err)
+	handle := pipeline.Wrap(func(m *message.Message) ([]*message.Message, error) { return nil, failUntil(new(atomic.Bool))(m) }, chain)
+	s.send("a1", "a2")
+	messages := s.subscribe(s.native())
+	for range 2 {
+		msg := receive(t, messages)
+		_, err := handle(msg)
+		require.NoError(t, err)
+		msg.Ack()
+	}
+	require.Equal(t, inboxstore.Stored{Waiting: 2}, s.stored())
+}
+
+// Most of these records are answered by a summary, until more are blocked than a summary lists.
+func TestB16_BacklogWaitsForAFailureInItsMiddle(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	var records []*kgo.Record
+	for i := range 200 {
+		records = append(records, keyed(fmt.Sprint("a", i)), keyed(fmt.Sprint("b", i)), keyed(fmt.Sprint("c", i)))
+	}
+	s.Produce(t, records...)
+	s.run(s.native(), func(m *message.Message) error {
+		if m.UUID == "a60" || m.UUID == "b180" {
+			return fixture.ErrPlanned
+		}
+		return nil
+	})
+	s.awaitCommitted(600)
+	require.Equal(t, inboxstore.Stored{Waiting: 140 + 20}, s.stored())
 }

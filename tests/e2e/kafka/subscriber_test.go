@@ -209,16 +209,6 @@ func heapBehindHungRecord(t *testing.T, backlog, keys int) (peak float64) {
 	}
 	require.NoError(t, producer.ProduceSync(t.Context(), records...).FirstErr())
 	producer.Close()
-	heap := func() float64 {
-		var stats runtime.MemStats
-		live := math.Inf(1)
-		for range 5 { // a collection keeps pooled buffers, and the garbage of a concurrent fetch
-			runtime.GC()
-			runtime.ReadMemStats(&stats)
-			live = min(live, float64(stats.HeapAlloc)/(1<<20))
-		}
-		return live
-	}
 	before, subscriber := heap(), s.native()
 	messages := s.subscribe(subscriber)
 	hung := receive(t, messages)
@@ -238,4 +228,51 @@ func heapBehindHungRecord(t *testing.T, backlog, keys int) (peak float64) {
 	require.NoError(t, subscriber.Close())
 	require.EqualValues(t, 30, s.Committed(t, s.Name))
 	return peak
+}
+
+// The test is not parallel, because it measures the heap.
+func TestB16_CompressedBacklogIsNotBufferedWhole(t *testing.T) {
+	const backlog, size = 300, 500_000
+	s := withoutInbox(t, kafkatest.New(t, 1))
+	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.DefaultProduceTopic(s.Name), kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+	require.NoError(t, err)
+	for i, value := 0, make([]byte, size); i < backlog; i++ {
+		record := keyed(fmt.Sprint("a", i))
+		record.Value = value
+		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
+	}
+	producer.Close()
+	before, messages := heap(), s.subscribe(s.native())
+	first := expect(t, messages, "a0")
+	require.Less(t, heap()-before, 110.0, "the backlog has 143 MiB")
+	first.Ack()
+	for i := 1; i < backlog; i++ {
+		expect(t, messages, fmt.Sprint("a", i)).Ack()
+	}
+	require.False(t, s.log.Has("error"), "%s", s.log)
+}
+
+func TestStaticMemberConsumesSeveralTopics(t *testing.T) {
+	t.Parallel()
+	s := withoutInbox(t, kafkatest.NewFake(t, 1, kfake.SeedTopics(1, "other")))
+	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.InstanceID("replica-1")}})
+	s.subscribe(subscriber)
+	_, err := subscriber.Subscribe(t.Context(), "other")
+	require.NoError(t, err)
+	s.await(func() bool {
+		group := s.Fake.GroupInfo(s.Name)
+		return group != nil && len(group.Members) == 2
+	})
+}
+
+// heap returns the live heap in MiB.
+func heap() float64 {
+	var stats runtime.MemStats
+	live := math.Inf(1)
+	for range 5 { // a collection keeps pooled buffers, and the garbage of a concurrent fetch
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		live = min(live, float64(stats.HeapAlloc)/(1<<20))
+	}
+	return live
 }
