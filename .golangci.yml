@@ -233,6 +233,7 @@ linters:
           allow: # neither middleware nor router, which import them
             - github.com/ThreeDotsLabs/watermill$ # the logger
             - $gostd
+            - go.opentelemetry.io/otel/metric$
             - github.com/ThreeDotsLabs/watermill/message$
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal
