@@ -326,6 +326,9 @@ func (e *executor) deliver(hasCopy bool) ([]*message.Message, error) {
 		return produced, e.checkReuse(sighting)
 	}
 	d.Report(delivery.Failed, err)
+	// A part of a split message that is still running can overwrite that outcome.
+	defer e.summaries.Invalidate()
+
 	if e.payloads.Differs(sighting, d) { // this message can replace the other in the retry queue
 		e.warnOfReuse()
 	}

@@ -56,7 +56,7 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		d := delivery.In(ctx)
-		if d == nil || a.ids.OnlyUUID && msg.UUID == d.Entry().UUID || a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+		if d == nil || !d.KeepIdentical || a.ids.OnlyUUID && msg.UUID == d.Entry().UUID || a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
 			return next(msg)
 		}
 		key := keyOf(msg, a.cfg.InboxConfig)

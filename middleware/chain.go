@@ -156,6 +156,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		Transaction: UnitOfWork(cfg.UnitOfWork, cfg.Transaction),
 		Inbox:       Inbox(cfg.Inbox, cfg.InboxConfig),
 	}
+	s.SkipStored = s.Attempts.SkipStored
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
 	if joined := cfg.Transaction; joined.Joiner != nil {
 		joined.Joiner = s.SubscriberTx.Join
@@ -209,7 +210,8 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 			if onDead.hook != nil {
 				route.Handler = onDead
 			}
-			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true, Hold: backlogs.hold(msg)})
+			mayRepeat := delivery.ReceiptIn(ctx).MayRepeat && delivery.In(ctx) == nil // not an inherited receipt
+			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true, Hold: backlogs.hold(msg), KeepIdentical: mayRepeat})
 			return next(msg)
 		}
 	}

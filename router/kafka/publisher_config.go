@@ -16,8 +16,9 @@ type PublisherConfig struct {
 	// Brokers lists the seed brokers, in the form host:port.
 	Brokers []string
 	// Marshaler encodes the messages. If a record's key is nil, the publisher sets it to the message's
-	// ordering key. Only an ordering key makes the outbox publish messages in order. An error rejects the message, unless it is classified otherwise, for example with
-	// outboxstore.Unavailable. Defaults to [DefaultMarshaler].
+	// ordering key. Only an ordering key makes the outbox publish messages in order. An error rejects the
+	// message, unless it is classified otherwise, for example with outboxstore.Unavailable.
+	// Defaults to [DefaultMarshaler].
 	Marshaler Marshaler
 	// Timeout is how long a message waits for Kafka's acknowledgment. Keep it below the forwarder's
 	// PublishTimeout. After a timeout, the messages of that partition wait only a fortieth of this time,

@@ -67,24 +67,33 @@ func (c SubscriberConfig) validate() error {
 
 var atStart = kgo.NewOffset().AtStart()
 
-// inspectOptions validates Options, and returns the value of kgo.InstanceID.
-func (c SubscriberConfig) inspectOptions() (instanceID string, _ error) {
+// inspectOptions validates Options, and returns the values that a member adapts.
+func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 	offline, cancel := context.WithCancel(context.Background())
 	cancel()
 	client, err := c.idleClient(offline)
 	if err != nil {
-		return "", fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
+		return values, fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
 	}
 	defer client.Close()
 	if client.OptValue(kgo.ConsumeRegex) == true {
-		return "", errors.New("kafka: a subscription reads one topic; remove kgo.ConsumeRegex from Options")
+		return values, errors.New("kafka: a subscription reads one topic; remove kgo.ConsumeRegex from Options")
 	}
 	if client.OptValue(kgo.ConsumeStartOffset) != atStart || client.OptValue(kgo.ConsumeResetOffset) != atStart {
-		return "", errors.New("kafka: a partition without a committed offset must start at its oldest record, or a restart loses messages; " +
+		return values, errors.New("kafka: a partition without a committed offset must start at its oldest record, or a restart loses messages; " +
 			"remove kgo.ConsumeStartOffset and kgo.ConsumeResetOffset from Options, and set the group's offsets with kafka-consumer-groups --reset-offsets")
 	}
-	instanceID, _ = client.OptValue(kgo.InstanceID).(string)
-	return instanceID, nil
+	values.instanceID, _ = client.OptValue(kgo.InstanceID).(string)
+	values.decompressor = client.OptValue(kgo.WithDecompressor).(kgo.Decompressor)
+	values.fetchBytes, values.partitionBytes = client.OptValue(kgo.FetchMaxBytes).(int32), client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
+	return values, nil
+}
+
+type optionValues struct {
+	instanceID   string
+	decompressor kgo.Decompressor // enforces kgo.MaxDecompressBatchBytes
+
+	fetchBytes, partitionBytes int32
 }
 
 // idleClient returns a client that does not join the group.
@@ -118,8 +127,8 @@ type Subscriber struct {
 	logger watermill.LoggerAdapter
 	open   *subscriptions // shared with the results of WithInFlight
 
-	forBatches bool   // cfg.InFlight comes from WithBatches
-	instanceID string // from kgo.InstanceID
+	forBatches bool // cfg.InFlight comes from WithBatches
+	options    optionValues
 }
 
 type self = internal.Described
@@ -137,7 +146,7 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	instanceID, err := cfg.inspectOptions()
+	options, err := cfg.inspectOptions()
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +156,7 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	if logger == nil {
 		logger = logline.Unset{}
 	}
-	s := &Subscriber{cfg: cfg, logger: logger, instanceID: instanceID, open: &subscriptions{all: map[*subscription]bool{}}}
+	s := &Subscriber{cfg: cfg, logger: logger, options: options, open: &subscriptions{all: map[*subscription]bool{}}}
 	s.self = internal.Describe(s)
 	return s, nil
 }

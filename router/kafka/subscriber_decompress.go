@@ -11,6 +11,9 @@ import (
 // compressed bytes, which can expand a thousandfold.
 const maxDecompressedBytes = 32 << 20
 
+// decompressedFetchBytes is the intended size of one broker's response after decompression.
+const decompressedFetchBytes = maxDecompressedBytes / 4
+
 var errBufferFull = errors.New("the buffer of decompressed records is full")
 
 // decompressor refuses batches while the buffer is full. franz-go then keeps the partition's earlier
@@ -21,6 +24,7 @@ type decompressor struct {
 	mu       sync.Mutex
 	buffered int // an estimate, because franz-go does not report the records that it discards
 	refused  bool
+	in, out  int64 // the bytes before and after decompression since the last result of fetchBytes
 }
 
 func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
@@ -32,7 +36,21 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	}
 	batch, err := d.inner.Decompress(src, codec)
 	d.buffered += len(batch)
+	d.in, d.out = d.in+int64(len(src)), d.out+int64(len(batch))
 	return batch, err
+}
+
+// fetchBytes returns the fetch size that suits the latest batches, or false if there are too few. A broker
+// serves the partitions of a limited fetch in turn, whereas refusals always affect the last partitions.
+func (d *decompressor) fetchBytes(limit int32) (size int32, ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.out < decompressedFetchBytes {
+		return 0, false
+	}
+	size = int32(min(int64(limit), 1+decompressedFetchBytes*d.in/d.out)) //nolint:gosec // at most limit
+	d.in, d.out = 0, 0
+	return size, true
 }
 
 // notePoll records that a poll has taken bytes from the client's buffer.

@@ -85,10 +85,10 @@ func (m *member) isStale(metadata string) bool {
 func (q *subscription) join() error {
 	ctx, abort := context.WithCancel(context.Background())
 	m := &member{subscription: q, abort: abort, created: make(chan struct{}), assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
-	m.decompressor.inner = kgo.DefaultDecompressor()
+	m.decompressor.inner = q.options.decompressor
 	options := append([]kgo.Opt{kgo.WithDecompressor(&m.decompressor)}, q.cfg.clientOptions()...)
-	if q.instanceID != "" {
-		options = append(options, kgo.InstanceID(q.instanceID+"."+q.topic))
+	if q.options.instanceID != "" {
+		options = append(options, kgo.InstanceID(q.options.instanceID+"."+q.topic))
 	}
 	client, err := kgo.NewClient(append(options,
 		kgo.WithContext(ctx), kgo.ConsumerGroup(q.cfg.ConsumerGroup), kgo.ConsumeTopics(q.topic),
@@ -325,6 +325,9 @@ func (m *member) poll() (exists bool) {
 		taken += m.schedule(batch)
 	}
 	m.decompressor.notePoll(taken, int(m.client.BufferedFetchBytes()))
+	if size, ok := m.decompressor.fetchBytes(m.options.fetchBytes); ok {
+		m.client.UpdateFetchMaxBytes(size, min(1+size/4, m.options.partitionBytes)) // as by default, four partitions fit
+	}
 	return true
 }
 
