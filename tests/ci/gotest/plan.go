@@ -29,7 +29,7 @@ var (
 		// Two packages cannot use it because of data races in dependencies: tests/e2e/health when watermill-amqp
 		// reconnects, and tests/e2e/brokers when watermill-nats closes a subscription during a delivery.
 		exclude: []string{"examples/checkout", "examples/console", "examples/cqrs", "examples/kafka", "examples/orm", "tests/docs", "tests/e2e/faults"},
-		noRace:  []string{"examples/orders", "tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/patterns", "tests/e2e/release"},
+		noRace:  []string{"examples/orders", "tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/mysql", "tests/e2e/patterns", "tests/e2e/release"},
 	}
 )
 
