@@ -66,8 +66,6 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	}
 	if p.inbox {
 		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig())
-	}
-	if p.inbox && p.transport.Records {
 		s.SkipStored = s.Attempts.SkipStored
 	}
 	h.warnOfSkippedDeadHook()

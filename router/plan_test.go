@@ -217,8 +217,8 @@ func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 		require.NoError(t, err)
 		return []int{len(stages.Outer()), len(stages.Inner())}
 	}
-	assert.Equal(t, []int{10, 6}, count(setup{}), "inner: Seen, UnitOfWork, Inbox, RefuseOutput")
+	assert.Equal(t, []int{10, 7}, count(setup{}), "inner: SkipStored, Seen, UnitOfWork, Inbox, RefuseOutput")
 	assert.Equal(t, []int{9, 3}, count(setup{noInbox: true}), "no SubscriberTx; inner: UnitOfWork")
-	assert.Equal(t, []int{10, 5}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: Seen, Leased, RefuseOutput")
-	assert.Equal(t, []int{10, 2}, count(setup{batch: &BatchConfig{}}))
+	assert.Equal(t, []int{10, 6}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: SkipStored, Seen, Leased, RefuseOutput")
+	assert.Equal(t, []int{10, 3}, count(setup{batch: &BatchConfig{}}))
 }
