@@ -79,7 +79,7 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 				var all sync.WaitGroup
 				for worker := range 400 {
 					all.Go(func() {
-						for i := range 8 {
+						for i := range 24 { // the peak depends on the order of arrivals, so it needs many rounds
 							_, err := handle(message.NewMessageWithContext(t.Context(), fmt.Sprint(worker, "-", i), nil))
 							assert.NoError(t, err)
 						}
