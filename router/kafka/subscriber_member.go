@@ -1,9 +1,7 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,8 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -136,8 +132,6 @@ func (m *member) assignments() map[int32]*assignment {
 	defer m.mu.Unlock()
 	return maps.Clone(m.assigned)
 }
-
-// The group
 
 func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[string][]int32) {
 	logAssigned.Log(m.logger, m.fields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
@@ -270,228 +264,4 @@ func (m *member) commit(ctx context.Context) {
 	if err != nil && ctx.Err() == nil && m.isNew(logCommitFailed.Event, err) {
 		logCommitFailed.Log(m.logger, err, m.fields())
 	}
-}
-
-// Fetching
-
-// fetch passes records to the scheduler until the subscription ends or the topic is deleted.
-func (m *member) fetch() {
-	for m.ctx.Err() == nil {
-		switch {
-		case m.suspension.Active():
-			m.client.PauseFetchTopics(m.topic)
-			for m.ctx.Err() == nil && m.suspension.Active() {
-				timeutil.Sleep(m.ctx, pauses.Tick)
-			}
-			m.client.ResumeFetchTopics(m.topic)
-		case !m.scheduler.needsRecords():
-			timeutil.Sleep(m.ctx, pauses.Tick, m.scheduler.drained)
-		case !m.poll():
-			return
-		}
-	}
-}
-
-// fetched holds the polled records of one partition.
-type fetched struct {
-	*assignment
-	records []*kgo.Record
-}
-
-func (m *member) poll() (exists bool) {
-	ctx, cancel := context.WithTimeout(m.ctx, pauses.Tick) // to notice a pause
-	defer cancel()
-	var batches []fetched
-	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
-		for _, topic := range fetch.Topics {
-			for _, p := range topic.Partitions {
-				if errors.Is(p.Err, kerr.UnknownTopicID) && m.isDeleted(cmp.Or(m.topicID, topic.TopicID)) {
-					m.client.AllowRebalance()
-					logTopicDeleted.Log(logline.OrDefault(m.logger), p.Err, m.fields())
-					return false
-				}
-				if topic.Topic != m.topic || errors.Is(p.Err, errBufferFull) { // timeouts and errors of the group have no topic
-					continue
-				}
-				if a := m.receive(topic.TopicID, &p); a != nil && len(p.Records) > 0 {
-					batches = append(batches, fetched{a, p.Records})
-				}
-			}
-		}
-	}
-	m.client.AllowRebalance() // before the application's code runs
-	taken := 0
-	for _, batch := range batches {
-		taken += m.schedule(batch)
-	}
-	m.decompressor.notePoll(taken, int(m.client.BufferedFetchBytes()))
-	if size, ok := m.decompressor.fetchBytes(m.options.fetchBytes); ok {
-		m.client.UpdateFetchMaxBytes(size, min(1+size/4, m.options.partitionBytes)) // as by default, four partitions fit
-	}
-	return true
-}
-
-// isDeleted confirms a deletion. A broker also denies a topic's ID until it has learned of the topic.
-func (m *member) isDeleted(id topicID) bool {
-	ctx, cancel := context.WithTimeout(m.ctx, m.step)
-	defer cancel()
-	current, err := findTopic(ctx, m.client, m.topic)
-	return errors.Is(err, kerr.UnknownTopicOrPartition) || err == nil && current != id
-}
-
-// receive notes the state of a polled partition. It returns nil if the records must be ignored.
-func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
-	var truncated *kgo.ErrDataLoss
-	err := p.Err
-	m.mu.Lock()
-	m.topicID = cmp.Or(m.topicID, id)
-	a := m.assigned[p.Partition]
-	if a != nil && len(p.Records) > 0 {
-		a.end, a.backlog = p.LastStableOffset, cmp.Or(a.backlog, p.HighWatermark)
-		if m.isStale(a.metadata) {
-			err, p.Records = kerr.OffsetOutOfRange, nil
-		}
-	}
-	m.mu.Unlock()
-	switch {
-	case a == nil && errors.As(err, &truncated):
-		logOutOfRange.Log(logline.OrDefault(m.logger), err, m.fields().Add(watermill.LogFields{"partition": p.Partition}))
-		return nil
-	case a == nil:
-		return nil // monitor reports the errors of the whole topic
-	case errors.As(err, &truncated):
-		// The error can stem from an earlier assignment, so it must not move the position forward.
-		m.seek(p.Partition, a, min(truncated.ResetTo, max(m.scheduler.position(a.partition).Offset, 0)), err)
-		err = nil
-	case errors.Is(err, kerr.OffsetOutOfRange):
-		err = m.seekOldest(p.Partition, a)
-	}
-	if err != nil {
-		err = fmt.Errorf("partition %d: %w", p.Partition, err)
-		m.logFailure(err)
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	a.err = err
-	return a
-}
-
-func (m *member) seekOldest(number int32, a *assignment) error {
-	ctx, cancel := context.WithTimeout(m.ctx, m.step)
-	defer cancel()
-	oldest, err := listOffsets(ctx, m.client, m.topic, []int32{number}, oldestOffset)
-	if err != nil {
-		return fmt.Errorf("%w; find the oldest offset: %w", kerr.OffsetOutOfRange, err)
-	}
-	m.seek(number, a, oldest[number], kerr.OffsetOutOfRange)
-	return nil
-}
-
-// seek reports that the broker lacks records, and continues at offset.
-func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
-	logOutOfRange.Log(logline.OrDefault(m.logger), cause, m.fields().Add(watermill.LogFields{
-		"partition": number, "offset": m.scheduler.position(a.partition).Offset, "resume_offset": offset,
-	}))
-	to := kgo.EpochOffset{Epoch: -1, Offset: offset}
-	m.scheduler.seek(a.partition, to)
-	m.client.SetOffsets(map[string]map[int32]kgo.EpochOffset{m.topic: {number: to}})
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	a.metadata, a.committed, a.backlog = "", -1, 0
-}
-
-// schedule decodes the records for the scheduler, and returns their size.
-func (m *member) schedule(batch fetched) (size int) {
-	now := time.Now()
-	records := make([]*record, 0, len(batch.records))
-	for _, f := range batch.records {
-		if batch.ctx.Err() != nil { // the unmarshaler can be slow
-			return size
-		}
-		if !f.Attrs.IsControl() {
-			r := m.decode(f)
-			r.position, r.mayRepeat = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}, f.Offset < batch.backlog
-			r.arrived, size = now, size+r.size
-			records = append(records, r)
-		}
-	}
-	last := batch.records[len(batch.records)-1]
-	m.scheduler.add(batch.partition, records, kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1})
-	return size
-}
-
-// Health
-
-// monitor logs an outage, which franz-go retries silently. It also reads the ends of the partitions,
-// which fetches do not show during a pause.
-func (m *member) monitor(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maxStep)
-	defer cancel()
-	if _, err := findTopic(ctx, m.client, m.topic); err != nil {
-		m.logFailure(err)
-		return
-	}
-	assigned := m.assignments()
-	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), endOffset)
-	if err != nil {
-		m.logFailure(err)
-	}
-	unread := slices.DeleteFunc(slices.Collect(maps.Keys(ends)), func(number int32) bool { return m.scheduler.position(assigned[number].partition).Offset >= 0 })
-	oldest, _ := listOffsets(ctx, m.client, m.topic, unread, oldestOffset) // a failure only overstates the lag
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for number, end := range ends {
-		a := assigned[number]
-		if a.end, a.oldest = end, oldest[number]; m.lagOf(a) == 0 {
-			a.err = nil // an empty fetch does not show that the partition has recovered
-		}
-	}
-}
-
-func (m *member) lag() map[int32]int64 {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	lags := map[int32]int64{}
-	for number, a := range m.assigned {
-		if a.end >= 0 {
-			lags[number] = m.lagOf(a)
-		}
-	}
-	return lags
-}
-
-func (m *member) lagOf(a *assignment) int64 {
-	return max(a.end-max(m.scheduler.position(a.partition).Offset, a.oldest), 0)
-}
-
-func (m *member) ping(ctx context.Context) error {
-	m.mu.Lock()
-	err := m.groupErr
-	for _, a := range m.assigned {
-		err = cmp.Or(err, a.err)
-	}
-	m.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	_, err = findTopic(ctx, m.client, m.topic)
-	return err
-}
-
-func (m *member) logFailure(err error) {
-	if m.ctx.Err() == nil && !errors.Is(err, context.Canceled) && m.isNew(logConsumeFailed.Event, err) {
-		logConsumeFailed.Log(m.logger, err, m.fields())
-	}
-}
-
-// isNew reports whether the event has not been logged with this error within the last minute.
-func (m *member) isNew(event string, err error) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	maps.DeleteFunc(m.logged, func(_ string, at time.Time) bool { return time.Since(at) > time.Minute })
-	_, known := m.logged[event+err.Error()]
-	if !known {
-		m.logged[event+err.Error()] = time.Now()
-	}
-	return !known
 }
