@@ -175,9 +175,7 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 	}
 	s.request.spec.recordSource = source
 	cfg, topic, ownKey := s.request.spec.cfg, s.request.spec.topic, s.offerKeyOrder()
-	if cfg.MessageID != nil {
-		rules.MessageID = func(msg *message.Message) string { return keyOf(msg, cfg.MessageID) }
-	}
+	rules.MessageID = cfg.MessageID
 	if rules.KeyOf = ownKey; cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off {
 		rules.KeyOf = func(msg *message.Message) (key string) {
 			partition := partitionKey(topic, introspect.RecordIn(msg.Context()).Partition)

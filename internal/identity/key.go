@@ -80,7 +80,7 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
 	}
-	key.MessageID = f.MessageID(msg)
+	key.MessageID = f.messageID(msg)
 	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
 	return key
 }
@@ -92,7 +92,7 @@ func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Ke
 	key.Consumer = consumer
 	func() {
 		defer func() { _ = recover() }()
-		key.MessageID = f.MessageID(msg)
+		key.MessageID = f.messageID(msg)
 	}()
 	defer func() { _ = recover() }()
 	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)

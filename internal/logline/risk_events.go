@@ -22,6 +22,7 @@ var RiskEvents = []string{
 	"inbox_retry_topic_not_subscribed",
 	"isolation_level_ignored",
 	"joiner_missing",
+	"kafka_id_ambiguous",
 	"kafka_initial_offset_newest",
 	"kafka_producer_acks_unsafe",
 	"max_attempts_without_pauses",

@@ -23,7 +23,7 @@ func OfferKeyOrder(ctx context.Context) KeyFunc {
 type RecordRules struct {
 	// KeyOf replaces the record's key as the ordering key.
 	KeyOf KeyFunc
-	// MessageID is the application's function for message IDs. It returns "" instead of panicking.
+	// MessageID is the application's function for message IDs.
 	MessageID func(*message.Message) string
 }
 

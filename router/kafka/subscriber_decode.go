@@ -14,7 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // decode returns the record to schedule for fetched.
@@ -69,23 +71,29 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 	case msg == nil:
 		return nil, errors.New("the Unmarshaler returned neither a message nor an error")
 	case msg.UUID == "":
-		q.setID(msg, r)
+		err = q.setID(msg, r)
 	}
-	return msg, nil
+	return msg, err
 }
 
 // setID gives msg the ID of its record, unless that would displace the fallback that the application's
 // MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
-func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
-	if q.rules.MessageID == nil {
-		msg.UUID = recordID(r)
-		return
+func (q *subscription) setID(msg *message.Message, r *kgo.Record) error {
+	if msg.UUID = recordID(r); q.rules.MessageID == nil {
+		q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
+		return nil
 	}
 	msg.SetContext(introspect.WithRecord(q.ctx, describe(r)))
-	fallback := q.rules.MessageID(msg)
-	if msg.UUID = recordID(r); fallback != "" && q.rules.MessageID(msg) == msg.UUID {
+	switch fallback, ambiguous := identity.Fallback(q.rules.MessageID, msg); {
+	case ambiguous:
+		// The copy keeps an early record from failing the router's startup.
+		logger := (&logline.Policy{Strict: q.policy.Strict, Accepted: q.policy.Accepted}).Attach(q.logger)
+		q.idNotice.Do(func() { logIDAmbiguous.Log(logger, q.fields()) })
+		return logIDAmbiguous.Err(logger, q.fields())
+	case fallback != "":
 		msg.UUID = ""
 	}
+	return nil
 }
 
 func describe(r *kgo.Record) introspect.Record {
@@ -104,13 +112,12 @@ func cloneRecord(r *kgo.Record) *kgo.Record {
 }
 
 // recordID returns the ID of a record that has none. The digest distinguishes records that have the
-// same offset because their topic was recreated or truncated. The topic is shortened to fit the inbox's
-// limit. Inbox rows contain the result, so its format must not change.
+// same offset because their topic was recreated or truncated. Inbox rows contain it, so it must not change.
 func recordID(r *kgo.Record) string {
 	digest := sha256.New()
 	digest.Write(fmt.Appendf(nil, "%s %d %x ", r.Topic, r.Timestamp.UnixMilli(), r.Key))
 	digest.Write(r.Value)
-	return fmt.Sprintf("%.180s/%d/%d/%x", r.Topic, r.Partition, r.Offset, digest.Sum(nil)[:8])
+	return identity.DerivedUUID(r.Topic, r.Partition, r.Offset, [8]byte(digest.Sum(nil)))
 }
 
 // original is an undecodable record without its value. Dead messages contain it, so its format must

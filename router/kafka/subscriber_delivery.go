@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
@@ -38,6 +39,8 @@ type subscription struct {
 	cluster         string // the cluster's ID
 	keepsUnreadable bool   // the router stores records that cannot be decoded
 	suspension      *transport.Suspension
+	policy          *logline.Policy // nil without a router
+	idNotice        sync.Once       // see setID
 
 	scheduler  *scheduler
 	member     atomic.Pointer[member] // nil until connect has succeeded
@@ -51,6 +54,7 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	q := &subscription{
 		Subscriber: s, topic: topic, out: make(chan *message.Message), unacked: make(chan sent), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
 		rules:      transport.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
+		policy:     transport.PolicyIn(ctx),
 		suspension: &transport.Suspension{Safe: true, Requeue: func(msg *message.Message) { msg.Nack() }},
 	}
 	q.keepsUnreadable = transport.OfferDecoder(ctx, q.decodeAgain)

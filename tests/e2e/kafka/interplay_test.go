@@ -1,7 +1,6 @@
 package kafka_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,26 +95,6 @@ func TestB16_DeadMessageRunsIfItIsPublishedAgain(t *testing.T) {
 	s.awaitStored(inboxstore.Stored{Dead: 1})
 	s.send("a1", "a2")
 	require.Equal(t, "a1", s.awaitProcessed(1)[0])
-}
-
-func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
-	t.Parallel()
-	for name, id := range map[string]func(*message.Message) string{
-		"fallback":     func(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["ce_id"]) },
-		"CloudEventID": middleware.CloudEventID,
-	} {
-		t.Run(name, func(t *testing.T) {
-			s, cfg := newService(t, kafkatest.New(t, 1)), router.SubscriberConfig{MessageID: id}
-			s.Produce(t, &kgo.Record{Value: []byte("pay"), Headers: []kgo.RecordHeader{{Key: "ce_id", Value: []byte("1")}, {Key: "ce_source", Value: []byte("s")}}})
-			stop := s.run(router.Configure(s.watermill(), cfg), succeed)
-			s.awaitProcessed(1)
-			stop()
-			s.commit(0)
-			s.run(router.Configure(s.native(), cfg), succeed)
-			s.awaitCommitted(1)
-			require.Len(t, s.awaitProcessed(0), 1)
-		})
-	}
 }
 
 type tenantKey struct{}

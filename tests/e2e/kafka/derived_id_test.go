@@ -1,0 +1,122 @@
+package kafka_test
+
+import (
+	"cmp"
+	"errors"
+	"strconv"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
+)
+
+// foreign returns a record without a Watermill ID.
+func foreign(eventID string) *kgo.Record {
+	return &kgo.Record{Key: []byte("k"), Value: []byte("pay"), Headers: []kgo.RecordHeader{{Key: "ce_id", Value: []byte(eventID)}}}
+}
+
+func fallbackID(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["ce_id"]) }
+
+func withID(s message.Subscriber, id func(*message.Message) string) message.Subscriber {
+	return router.Configure(s, router.SubscriberConfig{MessageID: id})
+}
+
+// runChain is like [service.run], on Watermill's router.
+func (s *service) runChain(subscriber message.Subscriber, id func(*message.Message) string) (stop func()) {
+	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: s.store, InboxConfig: middleware.InboxConfig{MessageID: id, Logger: s.log}})
+	require.NoError(s.t, err)
+	r, err := message.NewRouter(message.RouterConfig{}, s.log)
+	require.NoError(s.t, err)
+	r.AddConsumerHandler("c", s.Name, subscriber, s.recording(succeed)).AddMiddleware(chain...)
+	result := make(chan error, 1)
+	go func() { result <- r.Run(s.t.Context()) }()
+	receive(s.t, r.Running())
+	return func() { require.NoError(s.t, errors.Join(r.Close(), <-result, subscriber.Close())) }
+}
+
+func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
+	t.Parallel()
+	type replica func(*service, message.Subscriber) (stop func())
+	routerWith := func(id func(*message.Message) string) replica {
+		return func(s *service, subscriber message.Subscriber) func() { return s.run(withID(subscriber, id), succeed) }
+	}
+	for name, run := range map[string]replica{
+		"fallback":     routerWith(fallbackID),
+		"CloudEventID": routerWith(middleware.CloudEventID),
+		"prefix":       routerWith(func(m *message.Message) string { return "acme:" + fallbackID(m) }),
+		"Chain":        func(s *service, subscriber message.Subscriber) func() { return s.runChain(subscriber, fallbackID) },
+		"from a decorator": func(s *service, subscriber message.Subscriber) func() {
+			return s.start(router.Config{Strict: true}, func(r *router.Router) {
+				r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(m *message.Message) { m.Metadata["id"] = m.Metadata["ce_id"] }))
+				id := func(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["id"]) }
+				r.AddConsumerHandler("c", s.Name, withID(subscriber, id), s.recording(succeed))
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newService(t, kafkatest.New(t, 1))
+			// Each replica gets a duplicate of the previous replica's event, and a new event.
+			for i, subscriber := range []func() message.Subscriber{s.watermill, s.native, s.watermill} {
+				s.Produce(t, foreign(strconv.Itoa(i)), foreign(strconv.Itoa(i+1)))
+				stop := run(s, subscriber())
+				s.awaitCommitted(int64(2*i + 2))
+				stop()
+				require.Len(t, s.awaitProcessed(0), i+2)
+			}
+		})
+	}
+}
+
+func TestB16_RandomFallbackIDIsReplaced(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	s.Produce(t, foreign("1"))
+	for range 2 {
+		stop := s.run(withID(s.native(), func(m *message.Message) string { return cmp.Or(m.UUID, watermill.NewULID()) }), succeed)
+		s.awaitCommitted(1)
+		stop()
+		s.commit(0)
+	}
+	require.Len(t, s.awaitProcessed(0), 1)
+}
+
+// The same function and records mean one event if the header is an event's ID, and two if it is a tenant's.
+func TestB16_AmbiguousIDIsReported(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T, strict bool) (*service, func()) {
+		t.Parallel()
+		s := newService(t, kafkatest.New(t, 1))
+		s.Produce(t, foreign("1"), foreign("1"))
+		subscriber := withID(s.native(), func(m *message.Message) string { return m.Metadata["ce_id"] + m.UUID })
+		return s, s.start(router.Config{Strict: strict}, func(r *router.Router) { r.AddConsumerHandler("c", s.Name, subscriber, s.recording(succeed)) })
+	}
+	t.Run("warning", func(t *testing.T) {
+		s, _ := start(t, false)
+		s.awaitProcessed(2)
+		require.Equal(t, 1, s.log.Count("error", "kafka_id_ambiguous"), s.log)
+	})
+	t.Run("Strict", func(t *testing.T) {
+		s, stop := start(t, true)
+		s.awaitStored(inboxstore.Stored{Dead: 2})
+		stop()
+		require.Empty(t, s.awaitProcessed(0))
+
+		s.run(withID(s.native(), fallbackID), succeed)
+		dead, err := s.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "c"})
+		require.NoError(t, err)
+		for _, d := range dead {
+			_, err = s.store.ReplayDead(t.Context(), d.Seq)
+			require.NoError(t, err)
+		}
+		s.awaitStored(inboxstore.Stored{})
+		require.Len(t, s.awaitProcessed(0), 1)
+	})
+}
