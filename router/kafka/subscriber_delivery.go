@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -21,10 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
-
-// nackDelay is the wait before a nacked message is delivered again. It grows with the number of waiting
-// messages, so that about InFlight of them are repeated in that time and the others can still run.
-const nackDelay = 100 * time.Millisecond
 
 // subscription delivers the records of one topic. Its [member] fetches them, and its [scheduler]
 // decides which may run.
@@ -46,6 +41,8 @@ type subscription struct {
 	member     atomic.Pointer[member] // nil until connect has succeeded
 	nacked     atomic.Int64           // see nackDelay
 	unacked    chan sent              // to an idle call of awaitAcks
+	watchers   atomic.Int64           // the busy calls of awaitAcks
+	polled     chan sent              // to pollAcks; nil unless the subscription fills batches
 	deliveries sync.WaitGroup
 	ended      chan struct{} // closed when acks can no longer be committed
 }
@@ -80,6 +77,10 @@ func (q *subscription) run() {
 		provider = transport.MeterProviderIn(q.ctx)
 	}
 	defer telemetry.ObserveLag(provider, q.cfg.ConsumerGroup, q.topic, func() map[int32]int64 { return q.member.Load().lag() })()
+	if q.forBatches {
+		q.polled = make(chan sent, q.inFlight())
+		q.deliveries.Go(q.pollAcks)
+	}
 	q.deliveries.Go(q.dispatch)
 	for {
 		if q.member.Load().run(); q.ctx.Err() != nil {
@@ -141,64 +142,13 @@ func (q *subscription) send(r *record) {
 	maps.Copy(msg.Metadata, r.metadata)
 	select {
 	case q.out <- msg:
-		select {
-		case q.unacked <- sent{r, msg, cancel}:
-		default:
-			q.deliveries.Go(func() { q.awaitAcks(sent{r, msg, cancel}) })
-		}
+		q.watch(sent{record: r, acked: msg.Acked(), nacked: msg.Nacked(), cancel: cancel})
 		return
 	case <-r.partition.stopped:
 	case <-q.ctx.Done():
 	}
 	cancel()
 	q.scheduler.fail(r)
-}
-
-// sent is a delivery that awaits its ack.
-type sent struct {
-	record *record
-	msg    *message.Message
-	cancel context.CancelFunc
-}
-
-// awaitAcks settles d, and then further deliveries. A new goroutine for each would start with a stack
-// as large as those of the handlers.
-func (q *subscription) awaitAcks(d sent) {
-	for {
-		acked := q.awaitAck(d.msg)
-		if d.cancel(); !acked {
-			q.redeliver(d.record)
-			return
-		}
-		q.scheduler.finish(d.record)
-		select {
-		case d = <-q.unacked:
-		case <-q.ended:
-			return
-		}
-	}
-}
-
-// awaitAck keeps waiting after a revocation. If the partition returns, the record's redelivery must not
-// run beside a handler that ignores its context.
-func (q *subscription) awaitAck(msg *message.Message) (acked bool) {
-	select {
-	case <-msg.Acked():
-		return true
-	case <-msg.Nacked():
-	case <-q.ended:
-	}
-	return false
-}
-
-func (q *subscription) redeliver(r *record) {
-	q.scheduler.fail(r)
-	delay := nackDelay * time.Duration(1+(q.nacked.Add(1)-1)/int64(q.inFlight()))
-	defer q.nacked.Add(-1)
-	r.nacks++
-	if timeutil.Sleep(r.partition.ctx, delay) {
-		q.scheduler.retry(r)
-	}
 }
 
 func (q *subscription) fields() watermill.LogFields {

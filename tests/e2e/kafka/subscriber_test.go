@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -49,6 +51,38 @@ func TestB16_OffsetStaysBelowTheOldestUnackedRecord(t *testing.T) {
 	require.EqualValues(t, 2, s.Committed(t, s.Name))
 	_, err := subscriber.Subscribe(t.Context(), s.Name)
 	require.ErrorIs(t, err, kafka.ErrClosed)
+}
+
+// With this many unacked messages, the subscriber polls for the acks of the later messages.
+func TestB16_BatchMessagesSettleInAnyOrder(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	var records []*kgo.Record
+	for i := range 101 {
+		records = append(records, keyed(strconv.Itoa(i)))
+		records[i].Key = []byte(strconv.Itoa(min(i, 99)))
+	}
+	s.Produce(t, records...)
+	subscriber := s.subscriber(kafka.SubscriberConfig{}).WithBatches(100)
+	messages := s.subscribe(subscriber)
+	var held []*message.Message
+	for i := range 100 {
+		held = append(held, expect(t, messages, strconv.Itoa(i)))
+	}
+	held[99].Ack()
+	receive(t, held[99].Context().Done())
+	expect(t, messages, "100").Ack() // it has the same key
+	held[98].Nack()
+	held[98] = expect(t, messages, "98")
+	for _, msg := range held[:90] {
+		msg.Ack()
+	}
+	s.awaitCommitted(90)
+	for _, msg := range held[90:] {
+		msg.Ack()
+	}
+	require.NoError(t, subscriber.Close())
+	require.EqualValues(t, 101, s.Committed(t, s.Name))
 }
 
 func TestB16_RevocationCancelsAHandlerThatDoesNotFinish(t *testing.T) {
