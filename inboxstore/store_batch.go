@@ -163,6 +163,9 @@ func (s *Store) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration
 // been deleted since the insert, its key keeps the outcome InFlight, and the message is checked
 // again when it is redelivered.
 func (s *Store) findBatch(ctx context.Context, b *keyBatch) error {
+	if !slices.Contains(b.results, inbox.InFlight) {
+		return nil
+	}
 	there := slices.DeleteFunc(slices.Clone(b.rows), func(row wireKey) bool { return b.results[row.slot] == inbox.Fresh })
 	if len(there) == 0 {
 		return nil

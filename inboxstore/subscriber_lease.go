@@ -183,9 +183,12 @@ func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outc
 	if len(slots) == 0 {
 		return nil
 	}
-	part := make([]inbox.Key, len(slots))
-	for n, i := range slots {
-		part[n] = keys[i]
+	part := keys
+	if len(slots) < len(keys) {
+		part = make([]inbox.Key, len(slots))
+		for n, i := range slots {
+			part[n] = keys[i]
+		}
 	}
 	found, err := f(ctx, part)
 	for n, outcome := range found {

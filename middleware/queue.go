@@ -57,10 +57,10 @@ type member struct {
 	failedBefore bool   // Batch only
 
 	// Shared only.
-	loan     *uow.Loan          // the message's use of the shared transaction; nil after a rollback
-	cancel   func()             // cancels the message's context in that transaction
-	produced []*message.Message // for Watermill to publish
-	firsts   *inbox.Firsts      // why a duplicate is skipped
+	loan     *uow.Loan               // the message's use of the shared transaction; nil after a rollback
+	cancel   context.CancelCauseFunc // cancels the message's context in that transaction
+	produced []*message.Message      // for Watermill to publish
+	firsts   *inbox.Firsts           // why a duplicate is skipped
 }
 
 // answer tells the goroutine of a queued message what to do next. A nil answer means that the
@@ -124,7 +124,7 @@ func (m *member) settle() {
 	m.loan.Settle(true)
 	settled = true
 	if len(m.produced) == 0 { // otherwise Watermill's publisher may still use the context
-		m.cancel()
+		m.cancel(nil)
 	}
 }
 

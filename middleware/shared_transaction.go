@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -53,7 +54,7 @@ func (s *sharer) together(members []*member) (left []*member) {
 			return append(left, t.settle()...)
 		}
 		for _, m := range t.ran {
-			m.cancel()
+			m.cancel(nil)
 		}
 		for _, m := range members {
 			m.asDelivered.Restore(m.msg)
@@ -108,6 +109,8 @@ type sharedTx struct {
 	committed bool
 	began     time.Time
 	quickest  time.Duration
+	timer     *time.Timer // see startTimer
+	timed     atomic.Pointer[context.CancelCauseFunc]
 }
 
 // attempt runs the transaction. If it does not commit, attempt runs the handlers' rollback hooks.
@@ -262,6 +265,15 @@ var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transac
 
 var errSeparate = errors.New("the handler called Erase, which needs a separate transaction")
 
+// startTimer cancels a run that becomes slow. The runs can share the timer, because none follows a slow run.
+func (t *sharedTx) startTimer(cancel context.CancelCauseFunc) {
+	if t.timed.Store(&cancel); t.timer == nil {
+		t.timer = time.AfterFunc(slow, func() { (*t.timed.Load())(errSlow) })
+	} else {
+		t.timer.Reset(slow)
+	}
+}
+
 // run runs the handler for one message, which stays in t.failed unless the handler succeeds.
 func (t *sharedTx) run(ctx context.Context, m *member) error {
 	t.failed, t.err = []*member{m}, m.ctx.Err()
@@ -270,9 +282,9 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	}
 	t.err = errUnfinished
 	own, cancel := context.WithCancelCause(t.slot.Carry(m.ctx))
-	m.cancel = func() { cancel(nil) }
-	timer := time.AfterFunc(slow, func() { cancel(errSlow) })
-	defer timer.Stop()
+	m.cancel = cancel
+	t.startTimer(cancel)
+	defer t.timer.Stop()
 	own, m.loan = uow.Lend(own, ctx)
 	t.ran = append(t.ran, m)
 	handling := &delivery.Handling{Context: own, Mode: delivery.InShared, Keys: func() []inbox.Key { return keysOf(t.members) }}
@@ -290,7 +302,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 	if took := time.Since(start); len(t.ran) == 1 || took < t.quickest {
 		t.quickest = took
 	}
-	if !timer.Stop() {
+	if !t.timer.Stop() {
 		cancel(errSlow) // the timer has fired, but may not have canceled yet
 	}
 	if t.err = unlessNacked(m.msg, err); t.err == nil {

@@ -82,6 +82,8 @@ type masked struct {
 var routerKeys = keysReadBy(message.HandlerNameFromCtx, message.PublisherNameFromCtx, message.SubscriberNameFromCtx,
 	message.SubscribeTopicFromCtx, message.PublishTopicFromCtx)
 
+var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
+
 func isRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
 
 func keysReadBy(accessors ...func(context.Context) string) (keys []any) {

@@ -52,6 +52,8 @@ type Delivery struct {
 
 	bind    sync.Once // sets handler
 	handler string
+	// handlerName caches a value of the parent context that most stages read.
+	handlerName any
 
 	mu           sync.Mutex
 	begun        bool // a pipeline has adopted the delivery
@@ -174,6 +176,9 @@ func (d *Delivery) Value(key any) any {
 	if key == (deliveryKey{}) {
 		return d
 	}
+	if d.handlerName != nil && key == handlerNameKey {
+		return d.handlerName
+	}
 	value := d.Context.Value(key)
 	if value != nil && d.decorating.Load() && !isRouterKey(key) && d.Subscription.Value(key) == nil {
 		d.transportRead.Store(true)
@@ -231,8 +236,8 @@ func Consumer(msg *message.Message, fallback string) string {
 // New starts a delivery from a broker and adds it to the context of msg.
 func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
-	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, begun: true}
-	d.boundHandler(message.HandlerNameFromCtx(ctx))
+	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, begun: true, handlerName: ctx.Value(handlerNameKey)}
+	d.boundHandler(message.HandlerNameFromCtx(d))
 	d.decorating.Store(p.Undecorated && p.Subscription != nil)
 	msg.SetContext(d)
 	return d
