@@ -16,6 +16,7 @@ const nackDelay = 100 * time.Millisecond
 const (
 	maxWatchers = 32 // further messages are polled
 	ackPoll     = 2 * time.Millisecond
+	nackPolls   = 10  // nacks are rare, so they are checked less often
 	maxAckPolls = 100 // a slower message gets a goroutine
 )
 
@@ -48,7 +49,7 @@ func (q *subscription) startWatcher(d sent) {
 	}
 }
 
-// pollAcks settles the deliveries from q.polled. It leaves nacks to awaitAcks.
+// pollAcks settles the deliveries from q.polled.
 func (q *subscription) pollAcks() {
 	var pending []sent
 	for {
@@ -66,16 +67,14 @@ func (q *subscription) pollAcks() {
 		}
 		kept, ending := pending[:0], q.ctx.Err() != nil
 		for _, d := range pending {
-			select {
-			case <-d.acked:
+			switch d.polls++; {
+			case isClosed(d.acked):
 				d.cancel()
 				q.scheduler.finish(d.record)
+			case ending, d.polls == maxAckPolls, d.polls%nackPolls == 0 && isClosed(d.nacked):
+				q.startWatcher(d)
 			default:
-				if d.polls++; ending || d.polls == maxAckPolls {
-					q.startWatcher(d)
-				} else {
-					kept = append(kept, d)
-				}
+				kept = append(kept, d)
 			}
 		}
 		clear(pending[len(kept):])

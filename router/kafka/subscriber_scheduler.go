@@ -101,9 +101,11 @@ func newPartition(ctx context.Context, setFull func(bool)) *partition {
 	return p
 }
 
-func (p *partition) isStopped() bool {
+func (p *partition) isStopped() bool { return isClosed(p.stopped) }
+
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-p.stopped:
+	case <-c:
 		return true
 	default:
 		return false
