@@ -138,7 +138,8 @@ type attemptsStage struct {
 	moveCopy identity.CopyMover  // also nil for the memory store
 	// reusedIDs has the consumers for which payloads has found a reused ID.
 	reusedIDs     sync.Map
-	keepsPayloads bool // see delivery.Details
+	ambiguousIDs  sync.Map // see warnOfAmbiguousID
+	keepsPayloads bool     // see delivery.Details
 	// weakIsolation has the consumers whose dead hook has asked for a stricter level than it got.
 	weakIsolation sync.Map
 	// overdue has the failed messages whose ack came too late to reach the broker.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -54,6 +55,11 @@ func (e *executor) newProbe(ctx context.Context) *delivery.Delivery {
 // SkipStored implements [pipeline.Attempts].
 func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
+		if !a.ids.OnlyUUID && a.ids.AmbiguousID(msg) {
+			if err := a.warnOfAmbiguousID(a.cfg.Consumer(msg)); err != nil {
+				return nil, Permanent(err)
+			}
+		}
 		ctx := msg.Context()
 		d := delivery.In(ctx)
 		if d == nil || !d.KeepIdentical || a.ids.OnlyUUID && msg.UUID == d.Entry().UUID || a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
@@ -73,6 +79,15 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 		skip(msg, a.metrics, key, nil, a.cfg.Logger)
 		return nil, nil
 	}
+}
+
+// warnOfAmbiguousID returns an error if Config.Strict rejects the warning.
+func (a *attemptsStage) warnOfAmbiguousID(consumer string) error {
+	about := watermill.LogFields{"consumer": consumer}
+	if _, logged := a.ambiguousIDs.LoadOrStore(consumer, true); !logged {
+		identity.LogIDAmbiguous.Log(a.cfg.Logger, about)
+	}
+	return identity.LogIDAmbiguous.Err(a.cfg.Logger, about)
 }
 
 // observe warns once per consumer if a middleware changes message IDs.

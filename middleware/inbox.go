@@ -78,7 +78,7 @@ func (c *InboxConfig) setDefaults() {
 }
 
 func (c InboxConfig) functions() identity.Functions {
-	return identity.Functions{Consumer: c.Consumer, MessageID: c.MessageID, IdempotencyKey: c.IdempotencyKey}
+	return identity.Functions{Consumer: c.Consumer, MessageID: c.MessageID, IdempotencyKey: c.IdempotencyKey, Logger: c.Logger}
 }
 
 // keyOf returns the deduplication key of msg, after the application's middlewares.

@@ -189,5 +189,5 @@ func (h *handler) identityFunctions() identity.Functions {
 	if cfg.MessageID == nil {
 		cfg.MessageID = identity.DefaultMessageID
 	}
-	return identity.Functions{Consumer: h.consumer, MessageID: cfg.MessageID, IdempotencyKey: cfg.IdempotencyKey}
+	return identity.Functions{Consumer: h.consumer, MessageID: cfg.MessageID, IdempotencyKey: cfg.IdempotencyKey, Logger: h.router.logger}
 }

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -55,6 +56,10 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 	if with == without || idFor("") != without { // a random ID has never deduplicated a record
 		return "", false
 	}
+	probe = message.NewMessageWithContext(introspect.WithRecord(context.Background(), introspect.Record{Partition: -1, Offset: -1}), "", nil)
+	if idFor("") == without { // the ID says nothing about this record, so other records would get it too
+		return "", false
+	}
 	before, after, found := strings.Cut(with, msg.UUID)
 	if found && len(without) > len(before)+len(after) && strings.HasPrefix(without, before) && strings.HasSuffix(without, after) {
 		return without, false
@@ -66,9 +71,18 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 // without package router, or if the fallback needs a value from a decorator.
 func (f Functions) messageID(msg *message.Message) string {
 	if hasDerivedUUID(msg) {
-		if id, _ := Fallback(f.MessageID, msg); id != "" {
+		// A message without an ID is stored under a generated ID, so its replay uses the corrected function.
+		if id, ambiguous := Fallback(f.MessageID, msg); id != "" || ambiguous && LogIDAmbiguous.Rejected(f.Logger) {
 			return id
 		}
 	}
 	return f.MessageID(msg)
+}
+
+// AmbiguousID reports whether msg has a derived UUID for which [Fallback] is ambiguous.
+func (f Functions) AmbiguousID(msg *message.Message) (ambiguous bool) {
+	if hasDerivedUUID(msg) {
+		_, ambiguous = Fallback(f.MessageID, msg)
+	}
+	return ambiguous
 }

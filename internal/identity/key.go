@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -11,6 +12,8 @@ import (
 type Functions struct {
 	Consumer, MessageID func(*message.Message) string
 	IdempotencyKey      func(*message.Message) (tenant, key string)
+	// Logger carries the policy for [LogIDAmbiguous]. It may be nil.
+	Logger watermill.LoggerAdapter
 }
 
 // DefaultMessageID is the MessageID function if the application sets none.

@@ -9,3 +9,11 @@ var LogIDChanged = logline.Risk{
 	Detail:  "The inbox uses the changed ID, but cannot know it for a message that fails in an earlier middleware. Such a message can be processed twice if it is replayed after the retention period. After a failure, the middlewares run again without the handler and see a success, so they must not delete data that the message needs.",
 	Remedy:  "Compute the ID from the delivered message in the MessageID function.",
 }
+
+// LogIDAmbiguous is logged once per consumer. A strict router stores each such record as dead.
+var LogIDAmbiguous = logline.Risk{
+	Event:   "kafka_id_ambiguous",
+	Message: "WARNING: MessageID depends on a derived UUID",
+	Detail:  "A record has no Watermill ID. MessageID returns different IDs for the UUID that package kafka derives and for the empty UUID of watermill-kafka, so a duplicate can be handled twice after a switch.",
+	Remedy:  "If the events have IDs, do not read their UUID in MessageID. Otherwise return an empty ID for an empty UUID.",
+}

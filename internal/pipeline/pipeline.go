@@ -78,7 +78,7 @@ type Attempts interface {
 	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
 	StorePaused(msg *message.Message, next message.HandlerFunc) bool
 	// SkipStored is a stage inside the application's middlewares. It skips a repeated record that is
-	// retrying or dead under an ID from those middlewares.
+	// retrying or dead under an ID from those middlewares. It also reports an ambiguous ID.
 	SkipStored(next message.HandlerFunc) message.HandlerFunc
 }
 

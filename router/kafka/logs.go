@@ -19,14 +19,8 @@ var (
 	logIDDerived = logline.Info{
 		Event:   "kafka_id_derived",
 		Message: "Kafka records have no Watermill ID",
-		Detail:  "Their UUIDs are derived from their offsets, so an event that is produced twice is handled twice. A middleware or decorator that fills in empty UUIDs has no effect.",
+		Detail:  "Their UUIDs are derived from their offsets, so the UUIDs do not reveal an event that is produced twice. A middleware or decorator that fills in empty UUIDs has no effect.",
 		Remedy:  "If the events have IDs, return them from MessageID.",
-	}
-	logIDAmbiguous = logline.Risk{
-		Event:   "kafka_id_ambiguous",
-		Message: "WARNING: MessageID depends on a derived UUID",
-		Detail:  "A record has no Watermill ID. MessageID returns different IDs for the UUID that this subscriber derives and for the empty UUID of watermill-kafka, so a duplicate can be handled twice after a switch.",
-		Remedy:  "If the events have IDs, do not read their UUID in MessageID. Otherwise return an empty ID for an empty UUID.",
 	}
 	logConsumeFailed = logline.Error{
 		Event:   "kafka_consume_failed",

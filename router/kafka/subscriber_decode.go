@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // decode returns the record to schedule for fetched.
@@ -71,29 +70,22 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 	case msg == nil:
 		return nil, errors.New("the Unmarshaler returned neither a message nor an error")
 	case msg.UUID == "":
-		err = q.setID(msg, r)
+		q.setID(msg, r)
 	}
-	return msg, err
+	return msg, nil
 }
 
 // setID gives msg the ID of its record, unless that would displace the fallback that the application's
 // MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
-func (q *subscription) setID(msg *message.Message, r *kgo.Record) error {
-	if msg.UUID = recordID(r); q.rules.MessageID == nil {
-		q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
-		return nil
+func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
+	if msg.UUID = recordID(r); q.rules.MessageID != nil {
+		msg.SetContext(introspect.WithRecord(q.ctx, describe(r)))
+		if fallback, _ := identity.Fallback(q.rules.MessageID, msg); fallback != "" {
+			msg.UUID = ""
+			return
+		}
 	}
-	msg.SetContext(introspect.WithRecord(q.ctx, describe(r)))
-	switch fallback, ambiguous := identity.Fallback(q.rules.MessageID, msg); {
-	case ambiguous:
-		// The copy keeps an early record from failing the router's startup.
-		logger := (&logline.Policy{Strict: q.policy.Strict, Accepted: q.policy.Accepted}).Attach(q.logger)
-		q.idNotice.Do(func() { logIDAmbiguous.Log(logger, q.fields()) })
-		return logIDAmbiguous.Err(logger, q.fields())
-	case fallback != "":
-		msg.UUID = ""
-	}
-	return nil
+	q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
 }
 
 func describe(r *kgo.Record) introspect.Record {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
@@ -34,8 +33,7 @@ type subscription struct {
 	cluster         string // the cluster's ID
 	keepsUnreadable bool   // the router stores records that cannot be decoded
 	suspension      *transport.Suspension
-	policy          *logline.Policy // nil without a router
-	idNotice        sync.Once       // see setID
+	idNotice        sync.Once // see setID
 
 	scheduler  *scheduler
 	member     atomic.Pointer[member] // nil until connect has succeeded
@@ -51,7 +49,6 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	q := &subscription{
 		Subscriber: s, topic: topic, out: make(chan *message.Message), unacked: make(chan sent), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
 		rules:      transport.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
-		policy:     transport.PolicyIn(ctx),
 		suspension: &transport.Suspension{Safe: true, Requeue: func(msg *message.Message) { msg.Nack() }},
 	}
 	q.keepsUnreadable = transport.OfferDecoder(ctx, q.decodeAgain)

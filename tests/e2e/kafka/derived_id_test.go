@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
 
@@ -55,7 +56,7 @@ func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
 		"from a decorator": func(s *service, subscriber message.Subscriber) func() {
 			return s.start(router.Config{Strict: true}, func(r *router.Router) {
 				r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(m *message.Message) { m.Metadata["id"] = m.Metadata["ce_id"] }))
-				id := func(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["id"]) }
+				id := func(m *message.Message) string { return m.Metadata["ce_id"] + ":" + cmp.Or(m.UUID, m.Metadata["id"]) }
 				r.AddConsumerHandler("c", s.Name, withID(subscriber, id), s.recording(succeed))
 			})
 		},
@@ -88,19 +89,37 @@ func TestB16_RandomFallbackIDIsReplaced(t *testing.T) {
 	require.Len(t, s.awaitProcessed(0), 1)
 }
 
+func TestB16_ConstantFallbackIDIsReplaced(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	s.Produce(t, foreign("1"), foreign("2"))
+	s.run(withID(s.native(), func(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["source"]+"/"+m.Metadata["id"]) }), succeed)
+	s.awaitCommitted(2)
+	require.Len(t, s.awaitProcessed(0), 2)
+}
+
 // The same function and records mean one event if the header is an event's ID, and two if it is a tenant's.
 func TestB16_AmbiguousIDIsReported(t *testing.T) {
 	t.Parallel()
+	id := func(m *message.Message) string { return m.Metadata["ce_id"] + m.UUID }
 	start := func(t *testing.T, strict bool) (*service, func()) {
 		t.Parallel()
 		s := newService(t, kafkatest.New(t, 1))
 		s.Produce(t, foreign("1"), foreign("1"))
-		subscriber := withID(s.native(), func(m *message.Message) string { return m.Metadata["ce_id"] + m.UUID })
+		subscriber := withID(s.native(), id)
 		return s, s.start(router.Config{Strict: strict}, func(r *router.Router) { r.AddConsumerHandler("c", s.Name, subscriber, s.recording(succeed)) })
 	}
 	t.Run("warning", func(t *testing.T) {
 		s, _ := start(t, false)
 		s.awaitProcessed(2)
+		require.Equal(t, 1, s.log.Count("error", "kafka_id_ambiguous"), s.log)
+	})
+	t.Run("Chain", func(t *testing.T) {
+		t.Parallel()
+		s := newService(t, kafkatest.New(t, 1))
+		s.Produce(t, foreign("1"))
+		defer s.runChain(s.native(), id)()
+		s.awaitProcessed(1)
 		require.Equal(t, 1, s.log.Count("error", "kafka_id_ambiguous"), s.log)
 	})
 	t.Run("Strict", func(t *testing.T) {
@@ -109,14 +128,37 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 		stop()
 		require.Empty(t, s.awaitProcessed(0))
 
-		s.run(withID(s.native(), fallbackID), succeed)
+		s.run(withID(s.watermill(), fallbackID), succeed)
 		dead, err := s.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "c"})
 		require.NoError(t, err)
 		for _, d := range dead {
+			require.Contains(t, d.LastError, "kafka_id_ambiguous")
 			_, err = s.store.ReplayDead(t.Context(), d.Seq)
 			require.NoError(t, err)
 		}
 		s.awaitStored(inboxstore.Stored{})
 		require.Len(t, s.awaitProcessed(0), 1)
 	})
+}
+
+func TestB16_StoredMessagesKeepTheirFallbackIDsAfterARollback(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	run := func(subscriber message.Subscriber, result error) (stop func()) {
+		return s.start(router.Config{Strict: true}, func(r *router.Router) {
+			r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(m *message.Message) { m.Metadata["id"] = m.Metadata["ce_id"] }))
+			id := func(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["id"]) }
+			r.AddConsumerHandler("c", s.Name, withID(subscriber, id), s.recording(func(*message.Message) error { return result }))
+		})
+	}
+	s.Produce(t, foreign("1"), foreign("2"))
+	stop := run(s.native(), fixture.ErrPlanned)
+	s.awaitCommitted(2)
+	stop()
+	run(s.watermill(), nil)
+	s.retryNow()
+	s.awaitStored(inboxstore.Stored{})
+	s.Produce(t, foreign("1"), foreign("2"))
+	s.awaitCommitted(4)
+	require.Len(t, s.awaitProcessed(0), 2)
 }
