@@ -15,7 +15,7 @@ type Access struct {
 	// edited message.
 	User string
 	// See allows viewing everything except payloads and metadata. The other permissions have no
-	// effect without it.
+	// effect without it. It includes error texts and the reasons for pauses.
 	See bool
 	// Payloads allows viewing payloads and metadata, and downloading payloads.
 	Payloads bool

@@ -38,7 +38,8 @@ func newActivityRow(s activity.Series) activityRow {
 	return row
 }
 
-// activityView holds the activity of all rows of the overview.
+// activityView holds the activity of all rows of the overview. The counts cover the last hour or 24
+// hours, summed over all replicas.
 type activityView struct {
 	Range           activityRange
 	Ranges          []activityRange

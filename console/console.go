@@ -63,6 +63,11 @@ type Config struct {
 	// Logger receives errors and one line per change, with the user, the action and the number of
 	// messages.
 	//
+	// A line has up to 20 message IDs. A pause or resume has the field "name". A pause adds "reason",
+	// and Reschedule adds "due". An erasure writes one line per store, with the selection in
+	// "message_uuids", "tenant" and "name", and the counts in "changed", "canceled" and "errors".
+	// A denied change is logged too, but a dry run is not.
+	//
 	// Defaults to [slog.Default].
 	Logger watermill.LoggerAdapter
 }
@@ -108,6 +113,14 @@ type console struct {
 var embedded embed.FS
 
 // New returns the console's HTTP handler. It does not query the database before the first request.
+//
+// Changes are POST requests, and [http.CrossOriginProtection] rejects those from other origins.
+// Message contents are always rendered as text, and a content security policy allows only scripts
+// from the console's own origin. No keyboard shortcut runs an action.
+//
+// Cancel, Reschedule, Pause, Resume, Erase, activity counts and attempt errors need migration 3 and
+// privileges on its tables. Without them, the console hides the pause buttons, and otherwise shows
+// the remedy. It notices the migration within two minutes, without a restart.
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.prepare()
 	c := &console{cfg: cfg, pauses: newPausesCache()}

@@ -49,7 +49,8 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 }
 
 // refreshCounts updates the sampler's cache. It outlives the request, so that a count that is too
-// slow for this page is ready for the next.
+// slow for this page is ready for the next. Counts can therefore be twice as old as their cache
+// time. Config.Timeout limits the refresh.
 func (c *console) refreshCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()

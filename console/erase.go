@@ -111,7 +111,9 @@ func (c *console) eraseDryRun(w http.ResponseWriter, r *http.Request, a Access) 
 	c.showErasure(w, r, a, cmp.Or(all.status, http.StatusOK), map[string]any{"Step": step, "Erasure": e, "Result": all})
 }
 
-// erase runs a confirmed erasure.
+// erase runs a confirmed erasure. It selects the messages again, so it includes any that arrived
+// after the dry run. An erased message's page has no payload or actions, but another replica can
+// show its error texts until its cache expires.
 func (c *console) erase(w http.ResponseWriter, r *http.Request, a Access) {
 	e, ok := c.readErasure(w, r, a)
 	if !ok {

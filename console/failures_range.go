@@ -15,6 +15,7 @@ const groupedInRange = 2_000
 
 // groupRange is like group, for a filter with a time range, which the stores' FailureGroups do not
 // support. It uses the scans of the lists, so a group, its list and its actions agree on the range.
+// A group's first failure is then the earliest last failure among its messages.
 func (c *console) groupRange(ctx context.Context, f filter) (found failures, err error) {
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {

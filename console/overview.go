@@ -11,6 +11,7 @@ import (
 )
 
 // counted is the limit at which counting stops. A count at the limit is shown as "10,000+".
+// Messages with and without an ordering key each have this limit.
 const counted = 10_000
 
 // number is a count in the overview. More means that counting stopped at a limit, so the true count

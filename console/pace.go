@@ -14,7 +14,8 @@ type pace struct {
 }
 
 // paceOf returns the pace for boxes, which may be nil. Planner settings add three round trips to each
-// transaction. A page's main query then leaves less room for the others, so they run less often.
+// transaction. A page's main query then leaves less room for the others, so they run less often. Of
+// the built-in dialects, that applies to PostgreSQL.
 func paceOf(boxes ...*box) pace {
 	for _, b := range boxes {
 		if b != nil && b.planner.HasSettings() {

@@ -92,7 +92,9 @@ type failures struct {
 func (f failures) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 
 // group reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
-// slow when each has a million failures.
+// slow when each has a million failures. In the outbox, the read limit applies separately to
+// unpublished messages with and without an ordering key. It includes pending and scheduled ones, so
+// the retrying count can be too low. A filter applies after the rows are read.
 func (c *console) group(ctx context.Context, f filter) (found failures, err error) {
 	if f.period.set() {
 		return c.groupRange(ctx, f)
@@ -139,7 +141,9 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 // scans at most this many dead messages and this many retrying messages, so it can miss a match.
 const searched = 10_000
 
-// find serves the search by message ID or idempotency key.
+// find serves the search by message ID or idempotency key. Without the indexes of migration 5, a
+// search by an idempotency key that no deduplication record has reads at most 10,000 dead and
+// 10,000 retrying inbox messages. The CLI's find has no limit.
 func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 	v := r.URL.Query()
 	l := inbox.Lookup{MessageID: v.Get("id"), IdempotencyKey: v.Get("key"), Tenant: v.Get("tenant"), Consumer: v.Get("consumer")}

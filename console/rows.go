@@ -69,6 +69,10 @@ func (t tab) Timed() string {
 func inFuture(state string) bool { return state == "scheduled" || state == "delayed" }
 
 // tabs holds the tabs of the inbox and the outbox. The first tab is the default.
+//
+// The lists can overlap. A stored retry whose backoff has expired is both retrying and pending, and
+// an inbox message can be both running and retrying. Canceled and erased messages are labeled in
+// the processed and published lists.
 var tabs = map[string][]tab{
 	"inbox": {
 		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older from to", []string{"replay", "discard"}},

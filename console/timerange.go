@@ -15,6 +15,9 @@ import (
 
 // timeRange is the resolved From and To of a filter. Both bounds are inclusive, and a zero bound is
 // open.
+//
+// It applies to the time at which a message became dead, processed or published, to the last
+// failure of a retrying message, and otherwise to the due time.
 type timeRange struct {
 	from, to time.Time
 	now      time.Time // the time that ages such as "90m" are relative to
@@ -54,6 +57,12 @@ var errTimeFormat = errors.New("use a date such as 2026-01-31, a UTC time such a
 
 // parseTime parses one bound. It returns zero for empty text. day reports that the text is a date
 // without a time. Formats whose meaning depends on the locale, such as 01/02/2026, are rejected.
+//
+// The accepted forms are:
+//   - "2026-01-31 14:30" or "2026-01-31T14:30:15": that time in UTC, unless an offset follows
+//   - "2026-01-31": the start of that day in From, and its end in To
+//   - "90m", "36h", "7d" or "2 hours ago": that long ago
+//   - "now" or "in 2h": the current time, or a future time
 func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 	if months.MatchString(text) {
 		return at, false, errors.New(`"M" could mean minutes or months; use "m" for minutes, or a number of days such as 30d`)

@@ -7,12 +7,22 @@ import (
 
 // Erasure selects the messages whose data a store's Erase method removes. Set MessageID, Tenant or
 // both. A message must match every field that is set.
+//
+// An erased message keeps its ID, tenant, idempotency key, consumer, topic, times and the name of
+// its editor until it is purged. Its deduplication records, its times of cancellation and erasure,
+// and its count of publish errors also remain until then. A broker's message that was never stored
+// has no payload to erase.
 type Erasure struct {
-	// MessageID selects the messages with this ID.
+	// MessageID selects the messages with this ID. The inbox generates an ID for a message whose own ID
+	// is invalid or was changed by a middleware. An erasure by ID uses indexes. It also finds a leased
+	// handler's message during its first delivery, but cannot undo its external effects.
 	MessageID string
-	// Tenant selects the messages of this tenant.
+	// Tenant selects the messages of this tenant. The original of an edited message has the tenant that
+	// the message had at the time of the edit. A broker's message is also selected if its consumer has
+	// recorded the tenant on another delivery or in the attempt history.
 	Tenant string
-	// Consumer restricts the inbox's erasure to one consumer. The outbox ignores it.
+	// Consumer restricts the inbox's erasure to one consumer. The outbox ignores it. Messages stored
+	// before a rename have the former name.
 	Consumer string
 	// Topic restricts the outbox's erasure to one topic. The inbox ignores it.
 	Topic string

@@ -28,7 +28,8 @@ import (
 //
 // Cancel writes in the transaction of ctx, if there is one. It waits at most [LockWait] for each
 // lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
-// privileges on its tables.
+// privileges on its tables. On MySQL and MariaDB, it fails if the message has changed since the
+// transaction's snapshot. The notes on locks of the outbox's Cancel also apply.
 func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
 	return s.change(ctx, changeRequest{consumer: consumer, id: messageID, cancel: true})
 }
@@ -38,6 +39,8 @@ func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.C
 // its ordering key. A message in any other state, including a canceled one, is not changed.
 //
 // Reschedule uses the transaction of ctx and waits for locks as [Store.Cancel] does.
+//
+// Messages from a broker overtake an accepted message that has not run yet, until its new due time.
 func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
 	result, err := s.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
 	if err != nil || !result.InTime {

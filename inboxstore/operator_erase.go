@@ -44,6 +44,14 @@ const erasePage = 600
 // then erases that message. Erase uses the transaction of ctx for other messages only if that
 // transaction locks them, as it always does on SQLite.
 //
+// The handler's message is processed, and a dead hook's message is canceled. With a pool of one
+// connection, Erase uses the transaction of ctx for all messages. A shared transaction is rolled
+// back, and the handler runs again in a separate one.
+//
+// If several handlers erase the same tenant concurrently, one succeeds and cancels the messages of
+// the others. They get ErrInFlight after half of LockWait, and must return it. On MySQL, MariaDB and
+// SQLite, the connection's lock timeout replaces LockWait. MySQL and MariaDB can also report a deadlock.
+//
 // Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. A dry run needs only the SELECT privilege.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
@@ -350,6 +358,10 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 }
 
 // plan is like planErasure, but also selects a copy of one of the tenant's outbox messages.
+//
+// A copy has no tenant, and either matches its source or has left only error texts under an ID that
+// is not shared. Any other tenantless message with the ID is listed as unverified. Another tenant's
+// message is never erased. It is listed if it matches, or if the source is erased and not shared.
 func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[string]int) (erasePlan, error) {
 	plan, source := planErasure(r.erasure, c, attempts), r.sourceOf(c.id)
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it

@@ -64,6 +64,9 @@ func scanFailing(scan func(...any) error) (f Failing, err error) {
 // Attempts returns the errors of a message's last 10 failed deliveries, newest first. They are kept
 // after the message is replayed, processed or discarded, until [Store.Purge] deletes them.
 //
+// Each error is truncated at 2 KiB. It is retained for [Retention.Dead], or for 30 days if dead
+// messages are kept indefinitely.
+//
 // Attempts returns an error that matches [errors.ErrUnsupported] if migration 3 is not applied, or
 // if the database role cannot read its tables.
 func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inbox.Attempt, error) {

@@ -24,6 +24,10 @@ type Pause = inbox.Pause
 //
 // Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
 // the database lacks migration 3, or the role lacks privileges on its tables.
+//
+// A pause also covers retries, replays, accepted messages and every [Subscriber]. A handler whose
+// inbox is off obeys it if its router has Config.Inbox. Adding Config.Service copies the pause to
+// the new name, but the messages that it has stored stay under the old name.
 func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	if err := checkPause(s.Validate(), p.Name); err != nil {
 		return false, err
@@ -35,6 +39,17 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 }
 
 // Resume ends the pause of a consumer, and reports whether it was paused. See [Store.Pause].
+//
+// The paused time does not count toward the grace period of RetryAfter errors, unless the role
+// cannot update inbox_failures.
+//
+// The messages that the pause has stored are then delivered as follows:
+//   - With an ordering key, or from an ordered subscriber: in the order of each key or topic.
+//   - From any other subscriber that delivers one message at a time: in order, under a generated
+//     key. New messages are stored behind them until none is left. A message that fails or is
+//     rescheduled loses the key, so later messages overtake it. A subscriber of unknown concurrency
+//     is treated this way until two of its deliveries overlap.
+//   - All others: with the concurrency of the router's Config.Accepted.Workers.
 func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err error) {
 	if err := checkPause(s.Validate(), consumer); err != nil {
 		return false, err

@@ -41,6 +41,12 @@ type Envelope struct {
 	// DueAt is the earliest time at which the message is published. If it is zero, the message is
 	// due immediately, unless it was delayed with Watermill's delay package: in the message's
 	// metadata, in its context, or in the context that is passed with it.
+	//
+	// The first of those delays applies, with a precision of one second. Without any, the
+	// DefaultDelayGenerator of delay.NewPublisher applies, if that publisher wraps [Store.Publisher] or
+	// was passed to AddHandler. A delay in a context applies to every message with that context, even
+	// without delay.NewPublisher. A message that was delayed before still has that metadata, so use
+	// delay.Message to delay it again.
 	DueAt time.Time
 }
 

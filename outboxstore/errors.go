@@ -16,7 +16,7 @@ var (
 	// [inbox.ErrInvalidMessageID] instead.
 	ErrInvalid = errors.New("outboxstore: the envelope is invalid")
 	// ErrConflict is returned by [Store.Publisher] and [Store.Stage] when a different message would
-	// be dropped as a duplicate. That is the case if the outbox already contains either of these:
+	// be dropped as a duplicate. That is the case if the outbox already contains any of these:
 	//
 	//   - a message with the same topic and ID but a different payload
 	//   - a message with the same tenant and idempotency key but a different topic

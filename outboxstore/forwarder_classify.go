@@ -67,7 +67,8 @@ type Classifier interface {
 	Classify(err error) error
 }
 
-// ClassifierFunc adapts a function to the [Classifier] interface. A nil function classifies nothing.
+// ClassifierFunc adapts a function to the [Classifier] interface. A nil function classifies
+// nothing. To combine several brokers, return cmp.Or(classifyKafka(err), classifyAWS(err)).
 type ClassifierFunc func(err error) error
 
 // Classify returns f(err).

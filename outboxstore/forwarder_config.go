@@ -31,7 +31,7 @@ type ForwarderConfig struct {
 	Batch int
 	// BatchBytes limits the total size of the payloads and metadata in one claim; see
 	// [ClaimRequest.MaxBytes]. A running forwarder holds at most twice this size plus two messages.
-	// Defaults to 16 MiB.
+	// Raise it to publish more large messages in parallel. Defaults to 16 MiB.
 	BatchBytes int64
 	// Workers is the maximum number of concurrent publish calls. A publisher that pipelines its
 	// requests benefits from a few hundred. It must be between 1 and 10,000.
@@ -39,6 +39,11 @@ type ForwarderConfig struct {
 	// By default, the limit starts at 8 and rises to 64 while calls succeed within a thirtieth of
 	// PublishTimeout. Failed and slower calls lower it again. It stays at 8 for a publisher that
 	// is known to use a database, such as that of watermill-sql or package inboxstore.
+	//
+	// Most publishers wait for the broker in each call, so throughput is at most Workers messages per
+	// round trip, and one per ordering key. Keep Batch at least as large as Workers. Set Workers if the
+	// publisher reaches a database without a field from database/sql, pgx, sqlx or GORM, or if its
+	// destination limits concurrent requests.
 	Workers int
 	// PerKey limits how many rows of one ordering key a claim leases. If Batch divided by the
 	// number of keys in the last claim is larger, the forwarder uses that as the limit. PerKey must
@@ -65,7 +70,7 @@ type ForwarderConfig struct {
 	// By default, the limit is 5 for [ErrRejected] and panics, and a row that fails with
 	// unclassified errors is retried for about 3 hours. With migration 7, those errors do not count
 	// toward the limit of 5. If MaxRejections is set, unclassified errors have the same count, limit
-	// and backoff as ErrRejected.
+	// and backoff as ErrRejected. Requeuing, editing or republishing a row resets both counts.
 	MaxRejections int
 	// MinRetry and MaxRetry set the exponential backoff after a rejection or a busy destination.
 	// The delay starts at MinRetry and doubles up to MaxRetry, with ±20% jitter, and never exceeds
@@ -87,7 +92,7 @@ type ForwarderConfig struct {
 	Classifier Classifier
 	// DeleteForwarded deletes rows as soon as they are published. The outbox then cannot detect a
 	// duplicate of a published message. By default, published rows are kept until [Store.Purge]
-	// deletes them.
+	// deletes them. Canceled rows are deleted only by Purge.
 	DeleteForwarded bool
 	// Logger receives failures and recoveries. Payloads are never logged. By default,
 	// only warnings about an unsafe setup are logged, with [log/slog].

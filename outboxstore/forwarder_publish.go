@@ -13,7 +13,8 @@ import (
 )
 
 // Metadata keys that the forwarder adds to a published message. A key is added only if the
-// corresponding envelope field is set. It never overwrites an entry that the producer set.
+// corresponding envelope field is set. It never overwrites an entry that the producer set. These
+// keys and the trace context count toward the attribute limit of SQS and SNS.
 const (
 	// MetadataContentType is the key for [Envelope.ContentType].
 	MetadataContentType = "watermill-inbox-content-type"
@@ -70,7 +71,11 @@ func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 // result for each. The publisher of package rabbitmq implements it.
 //
 // [Forwarder.Run] uses PublishEach for messages without an ordering key, which is cheaper than one
-// Publish call per message.
+// Publish call per message. A call has up to 64 messages, so more workers help only messages with a
+// key. For a distant broker, raise [ForwarderConfig.Batch].
+//
+// A wrapper that overrides Publish should embed the interface message.Publisher. If it embeds a
+// concrete EachPublisher, the forwarder can bypass its Publish method.
 type EachPublisher interface {
 	message.Publisher
 	// PublishEach publishes messages to topic. It returns one error per message, in the same order,

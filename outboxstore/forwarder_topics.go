@@ -23,6 +23,11 @@ import (
 // A name in a filter matches a topic exactly and case-sensitively. A name that ends in "*" matches
 // every topic that starts with the text before the "*". [NewForwarder] rejects an empty name, a
 // name that is not a valid topic, and a "*" in any other position.
+//
+// A filter applies only to publishing. [Store.Stats] and the backlog gauges count all topics, so
+// use [Store.List] to inspect one. When a forwarder finishes a message, the other forwarders of the
+// same store continue with its ordering key immediately. Those in other processes continue at their
+// next poll.
 type TopicFilter storage.TopicFilter
 
 // OnlyTopics returns a filter that selects only the named topics. It requires at least one name.
@@ -70,7 +75,8 @@ func (s *session) endedKeys(leases []Lease) []string {
 }
 
 // excludes reports whether the filter of a claim excludes a claimed row, which means that the
-// source has ignored the filter. It logs that at most once a minute. The caller must hold s.mu.
+// source has ignored the filter. It logs that at most once a minute. The caller must hold s.mu. The
+// claim of such a row counts as an attempt, but not as a rejection.
 func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
 	if filter.Selects(c.Envelope.Topic) {
 		return false

@@ -19,6 +19,11 @@ import (
 // broker's publisher. That includes retrying, dead and requeued messages, because a broker can
 // accept a message although the publisher returns an error.
 //
+// It is also too late if the message's lease has expired, or if [Store.Erase] canceled it after a
+// possible publish. The result's State can therefore be that of a pending or canceled message. A
+// message that a forwarder released without publishing it can still be canceled. That happens at
+// shutdown, on a paused, busy or throttled topic, and after an earlier message of its key failed.
+//
 // A canceled message no longer blocks its ordering key. Its row is retained like a published row.
 // Until that row is purged, publishing its ID or idempotency key again returns [ErrConflict].
 //
@@ -26,8 +31,13 @@ import (
 // a transaction that is changing the same message, for at most [LockWait]. It also finds messages
 // that are buffered in ctx; see [Store.Collect].
 //
+// The message stays locked, and blocks its ordering key, until the transaction ends. At Repeatable
+// Read or Serializable on PostgreSQL, a concurrent claim causes a serialization failure, so retry the
+// transaction. On MySQL, MariaDB and SQLite, the connection's lock timeout replaces LockWait.
+//
 // Cancel returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
-// privileges on its tables.
+// privileges on its tables. The transaction then remains usable. A producer that cannot read
+// outbox_messages_marks skips a duplicate of a canceled message without ErrConflict.
 func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.ChangeResult, error) {
 	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, id: messageID, cancel: true})
 }
@@ -37,7 +47,8 @@ func (s *Store) Cancel(ctx context.Context, topic, messageID string) (inbox.Chan
 // that metadata is updated too.
 //
 // Reschedule is in time under the same conditions as [Store.Cancel], except for a canceled message.
-// It uses the transaction of ctx in the same way.
+// It uses the transaction of ctx in the same way. The due time must not be zero, and must be in the
+// years 1 to 9999.
 func (s *Store) Reschedule(ctx context.Context, topic, messageID string, due time.Time) (inbox.ChangeResult, error) {
 	return amend(ctx, s, s.validateOutbox(), amendment{topic: topic, id: messageID, due: due})
 }

@@ -20,6 +20,9 @@ type Pause = inbox.Pause
 //
 // Pause writes in the transaction of ctx, if there is one. It returns [errors.ErrUnsupported] if
 // the database lacks migration 3, or the role lacks privileges on its tables.
+//
+// A publish call that has started finishes. A working forwarder reads the pauses about every 2
+// seconds, and publishes nothing while the database does not answer.
 func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	if err := checkPause(s.validatePauses(), p.Name); err != nil {
 		return false, err

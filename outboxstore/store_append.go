@@ -69,7 +69,8 @@ func (r *Result) applyMark(m mark) {
 // failure.
 //
 // If two transactions append the same message concurrently, the second waits for the first to end,
-// for at most [LockWait].
+// for at most [LockWait]. On MySQL, MariaDB and SQLite, the connection's lock timeout applies
+// instead.
 func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err

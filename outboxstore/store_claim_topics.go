@@ -23,6 +23,11 @@ func canFilter(queries dialect.Queries) bool {
 
 // claimTopics is [Store.Claim] for a forwarder with a topic filter. See [cursor.FilterScan] for how it
 // avoids reading the excluded rows in every claim.
+//
+// With the indexes of migration 5, a search skips the backlog of the excluded topics. It still
+// reads excluded rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a
+// search holds the write lock. Rows from other processes or joined transactions, scheduled rows,
+// retries and expired leases can wait for the next search.
 func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
 	if !canFilter(s.sql) {
 		return nil, errDialectCannotFilter

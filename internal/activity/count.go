@@ -17,7 +17,9 @@ import (
 // Kind is an index into [Counts].
 type Kind int
 
-// The kinds of events. In the outbox, they mean published, rejected and dead.
+// The kinds of events. In the outbox, they mean published, rejected and dead. Skipped duplicates,
+// broker outages, handlers without an inbox and messages that an operator gave up on are not
+// counted. Each failed immediate retry is counted.
 const (
 	Processed Kind = iota
 	Failed

@@ -24,7 +24,9 @@ const (
 	purgeLagPeriod = 5 * time.Minute
 )
 
-// A Reporter writes the heartbeats of one router.
+// A Reporter writes the heartbeats of one router. They omit handlers without an inbox, and a
+// standalone forwarder writes none. Without migration 6 or privileges on its table, the router
+// still runs, even with Strict, and heartbeats start once the table is available.
 type Reporter struct {
 	Work   *uow.UnitOfWork
 	Logger watermill.LoggerAdapter

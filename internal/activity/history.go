@@ -20,7 +20,7 @@ import (
 const (
 	// maxAttempts is the number of errors that are kept per message.
 	maxAttempts = 10
-	// countsRetention is how long counts are kept.
+	// countsRetention is how long counts are kept. Each consumer's last active hour is never purged.
 	countsRetention = 7 * 24 * time.Hour
 	// defaultErrorRetention applies to errors if dead messages are kept indefinitely.
 	defaultErrorRetention = 30 * 24 * time.Hour

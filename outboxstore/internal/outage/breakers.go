@@ -48,6 +48,8 @@ func NewBreakers(cfg Config) *Breakers {
 
 // Open stops publishing to a busy topic for a backoff. It reports whether the caller should log the
 // failure, which is true at most once per minute per topic.
+//
+// After each backoff, about one publish call per worker probes the topic.
 func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -141,7 +143,8 @@ func (b *Breakers) onlyDeferred(row Row) bool {
 	return row.Attempt == 1 || b.deferred[row.Seq] == row.Attempt-1
 }
 
-// spread returns the time over which the deferred rows become due.
+// spread returns the time over which the deferred rows become due. It is 1 s per 1,000 rows, up to
+// MaxRetry, which limits the load of a large backlog on the database.
 func (t *breaker) spread() time.Duration { return time.Duration(t.deferred/groupSize) * groupInterval }
 
 // roundRobin tracks which rows of a busy topic have failed, so that the other rows can be tried

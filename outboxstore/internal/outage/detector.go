@@ -90,6 +90,10 @@ func (d *Detector) Trips() int { return d.trips }
 
 // ClaimDelay returns how long the next claim must wait. The first call after the detector went down
 // starts the backoff. Once ClaimDelay has returned 0, the detector is no longer down.
+//
+// After unclassified errors, the backoff stays at 1 s while the probes find untried rows. A new
+// forwarder therefore passes 100 failing rows in about 15 s, or in up to 5 min if they have failed
+// before.
 func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 	if d.down {
 		if d.backoffEnd.IsZero() {

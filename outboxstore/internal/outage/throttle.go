@@ -35,7 +35,8 @@ type topicThrottle struct {
 }
 
 // healthyFor is how long a successful publish counts as evidence that only some topics or messages
-// are failing, rather than the whole broker.
+// are failing, rather than the whole broker. The success must be on a topic that has not failed
+// since, or on the failing topic after its first ten failures.
 const healthyFor = time.Hour
 
 // Failure describes an unclassified error.
@@ -112,6 +113,9 @@ func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil
 
 // Delay reports whether the row must be released without a publish call, and if so, its delay.
 // workers is the current limit of concurrent publish calls.
+//
+// A burst of untried rows gets about half of the workers. With 8 workers and 300 ms per failed
+// call, 100 failing rows delay the healthy rows of their topic by up to about 8 s.
 func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
 	t, found := th.topics[row.Topic]
 	if !found {

@@ -24,7 +24,7 @@ type modelMessage struct {
 	erased                               bool
 }
 
-// copiesModel is the reference for the table in docs/erasing.md.
+// copiesModel is the reference for the rules of eraser.plan in inboxstore/operator_erase.go.
 type copiesModel struct{ outbox, inbox []*modelMessage }
 
 // verdict returns what an erasure of tenant does to the inbox message in.

@@ -21,7 +21,7 @@ import (
 )
 
 // C13: a backlog of an excluded topic neither starves a filtered forwarder nor slows down each of
-// its claims. The logged times are the figures in docs/outbox.md.
+// its claims.
 func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 	testutil.Extended(t)
 	for name, key := range map[string]string{"no keys": "NULL", "one key each": "md5(i::text)"} {
