@@ -27,7 +27,7 @@ func TestDocumentedDefaults(t *testing.T) {
 }
 
 func TestDocumentedBounds(t *testing.T) {
-	page, err := os.ReadFile("../docs/configuration.md")
+	page, err := os.ReadFile("../docs/production.md")
 	require.NoError(t, err)
 	for _, row := range []string{
 		"| message ID, consumer, tenant, idempotency key, ordering key, topic | " + testutil.FormatBytes(inbox.MaxID) + " |",

@@ -67,6 +67,14 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 // It waits for open transactions and for other index builds on the table. On PostgreSQL, it does
 // not block reads or writes. On MySQL and MariaDB, it blocks them for up to a second when a build
 // starts and ends. On SQLite and Galera, each build blocks writes until it is complete.
+//
+// On MySQL and MariaDB, a build is retried with backoff if a transaction stays open for longer. On
+// SQLite, blocked writes fail after their busy timeout, so stop the service for a large build. On
+// Galera, you can instead run [MissingIndexes] on one node at a time with wsrep_OSU_method = RSU.
+//
+// Run BuildIndexes again after an interruption, or after you add a PostgreSQL partition. Running
+// services use new indexes without a restart. The commands "migrate status" and "check" print the
+// missing indexes, and a router warns at startup if it lacks those of migration 5.
 func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if db == nil {
 		return errNoDatabase

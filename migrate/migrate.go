@@ -4,6 +4,24 @@
 //	err := migrate.Up(ctx, db, dialect.Postgres)
 //
 // To use another migration tool, get the SQL from [FS] or [Print].
+//
+// # Migrations
+//
+//  1. Creates the inbox and outbox tables.
+//  2. Adds an index for purging deduplication records. It changes only PostgreSQL.
+//  3. Adds the tables for operator controls: inbox_schema_pauses for pausing, inbox_stored_marks and
+//     outbox_messages_marks for canceling and erasing, outbox_messages_schedules for recurring
+//     messages, inbox_schema_activity for the console's charts, and inbox_schema_attempts for the
+//     errors of earlier attempts. It does not lock the existing tables.
+//  4. Adds outbox_messages_recurring, with which recurring messages detect changes.
+//  5. Adds indexes on inbox_stored and outbox_messages for claims, lists, metrics and the purge. It
+//     reads each table once per index.
+//  6. Adds inbox_schema_routers for heartbeats.
+//  7. Adds outbox_messages_unclassified, which counts unclassified publish errors separately.
+//
+// The tables of migrations 3, 4, 6 and 7 start empty, and are optional. A service that lacks them, or
+// lacks privileges on them, runs without their features and gains them without a restart. With custom
+// table names, each of these names starts with the configured name instead.
 package migrate
 
 import (
@@ -29,7 +47,8 @@ import (
 // on a cluster with several writable nodes. On SQLite, a process that loses the race retries.
 //
 // Up does not build an index on a large or busy table, because that would block running services.
-// Call [BuildIndexes] afterward.
+// A table is large above 8 MB on PostgreSQL, or 10,000 rows on MySQL and SQLite. Call
+// [BuildIndexes] afterward.
 //
 // If the role may not create tables, Up stops before migration 3, 4, 6 or 7, whose tables are optional.
 // [Version] then returns the last applied migration.
@@ -113,6 +132,9 @@ func FS(d dialect.Dialect) (fs.FS, error) {
 
 // Print returns the SQL of all up migrations as one script, with the configured table names
 // substituted.
+//
+// On MySQL and MariaDB, the SQL of migration 5 builds its indexes online, and fails if one of them
+// already exists.
 func Print(d dialect.Dialect) (string, error) {
 	tree, err := FS(d)
 	if err != nil {

@@ -23,6 +23,19 @@ import (
 // Postpone. It logs a warning at startup if it cannot find them. If you wrap the store and leave
 // keys and payloads unchanged, give the wrapper an Unwrap method that returns the store, so that
 // the router can find those methods.
+//
+// Those methods bypass the wrapper unless it defines them too. For example, a wrapper that overrides
+// only Fail does not see a failure that Postpone records. Pass each call's context on to the store,
+// but use a new context to store another message: it carries details such as the dead hook. Change
+// IDs with SubscriberConfig.MessageID. If a wrapper changes the ID in Bury, the hook runs once per
+// changed ID, and the store cannot recognize separate rows of one message.
+//
+// Unwrap is optional if the wrapper embeds *inboxstore.Store. It is also optional if the wrapper:
+//   - embeds the store and no other type,
+//   - has no mutex and no second store, and is not generic, and
+//   - overrides none of TryBegin, TryBeginBatch, TakeLease and Bury, which might change consumer names.
+//
+// Any other wrapper is opaque. If you cannot add Unwrap, turn Config.EnableAccepted off.
 type Inbox interface {
 	middleware.BatchStore
 	middleware.LeaseStore
@@ -64,6 +77,7 @@ type Config struct {
 	// Publisher is the broker publisher to which this router's forwarder sends outbox messages. If
 	// Routes is set, Publisher receives only the topics that no route matches. If Publisher is nil,
 	// another process must forward those messages; then list "outbox_without_publisher" in AcceptWarnings.
+	// If that process forwards only some topics, list "publish_topic_not_forwarded".
 	//
 	// The forwarder also publishes the messages that other processes have inserted. Services
 	// that share the outbox table can limit their forwarders with Forwarder.Topics.
@@ -77,6 +91,9 @@ type Config struct {
 	// Each route has its own forwarder, so an outage of one broker does not stop the others. The
 	// exception is an ordering key that is used on several routes: its messages stay in order, so
 	// they wait for the unavailable broker.
+	//
+	// Limits such as Forwarder.Workers apply to each route separately. A forwarder's log lines have
+	// the field "route", which lists the route's topics, or is "default" for Publisher.
 	Routes []Route
 	// Recurring lists the messages that the router appends to Outbox on a cron schedule. Give every
 	// replica the same list. Without the tables of migration 3, the router logs an error and starts
@@ -90,10 +107,18 @@ type Config struct {
 	// retried or stored as dead. Set Strict in new services. By default these warnings are only logged.
 	//
 	// Watermill can close the Running channel before Run returns that error. Use [Router.Ready] for readiness.
+	// For a handler that is added later, RunHandlers returns the error, and the other handlers continue.
+	//
+	// A message that arrives during startup waits for the checks of the other handlers for at most 30
+	// seconds, or 2 seconds on a GoChannel. Its own handler's checks always come first.
+	//
+	// For message_id_reused, an edit alone does not count as a second payload. The saved original of
+	// an earlier edit keeps the old ID. A superseded payload is stored in the transaction of the
+	// second payload. If OnDead has run for the ID, a failed replay does not run it again.
 	Strict bool
 	// AcceptWarnings lists the event names of the warnings that the application accepts, such as
 	// "inbox_off_for_broker". They fail nothing under Strict, and are logged at info level. Letter
-	// case and surrounding spaces are ignored. docs/configuration.md lists the names.
+	// case and surrounding spaces are ignored. docs/reference/log-events.md lists the names.
 	AcceptWarnings []string
 
 	// Name identifies the router in metrics and logs. Set it if a process runs several routers, such
@@ -103,6 +128,7 @@ type Config struct {
 	//
 	// The console lists the router under Service and Name. Name does not affect deduplication.
 	// Surrounding spaces are ignored. By default there is no such attribute or field.
+	// Give a router without consumers a unique name, because the console identifies it only that way.
 	Name string
 	// Service is the name of this service. Set it if several services share the inbox tables,
 	// because consumer names must be unique among them. The consumer of a handler is then named
@@ -110,6 +136,19 @@ type Config struct {
 	//
 	// Service can be added to an existing deployment. Messages that were processed under the
 	// unprefixed names before the first startup with Service still count as duplicates.
+	// That startup counts from when the first process has subscribed all its handlers. The check
+	// costs one lookup per message until no unprefixed rows remain. If another service keeps using
+	// those names, set NewService after Retention.Processed has passed.
+	//
+	// Stored messages stay under the unprefixed name, because they may belong to another service.
+	// The router logs them at startup. To receive them, set SubscriberConfig.Consumer to that name.
+	//
+	// If "handler" is paused, the first startup also pauses "service/handler", with the same operator
+	// and reason. From then on, each name is paused and resumed separately. Resume "handler" when no
+	// old process, rollback or other service needs the pause.
+	//
+	// Removing or changing Service creates new consumers, which do not know the processed, canceled
+	// and compensated messages.
 	Service string
 	// NewService declares that this service has never used these tables without Service. Set it if
 	// another service already uses the same handler names without a prefix. By default, messages
@@ -120,6 +159,9 @@ type Config struct {
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for all subscribers.
 	// [SubscriberConfig] can override them. Both default to [Auto], which is on for every transport
 	// except the in-process GoChannel.
+	//
+	// With the inbox off, a handler still runs in a transaction, and the tables of the configured
+	// stores must still exist.
 	EnableInbox, EnableOutbox Switch
 	// EnableAccepted controls whether handlers receive messages from the inbox tables, in addition
 	// to the messages from their broker. Those are delayed retries, replayed dead messages, and
@@ -132,6 +174,7 @@ type Config struct {
 	//
 	// If Accepted.Workers is unset, these messages count toward an explicit in-flight limit of the
 	// handler's subscriber, such as [Parallel]. Otherwise they run in addition to the broker's messages.
+	// They always run in addition if the handler has a Joiner. A message in its backoff does not count.
 	//
 	// If Retry.Pauses and Retry.MaxAttempts are both unset, setting Accepted.MinRetry or
 	// Accepted.MaxRetry selects an exponential backoff for messages stored with
@@ -164,12 +207,41 @@ type Config struct {
 	// pool has a maximum size, and counts the transactions of all routers on that pool.
 	//
 	// Defaults to a tenth of the pool, and at least 1. A negative value disables the limit, for
-	// handlers that wait for each other.
+	// handlers that wait for each other, as through GoChannel with BlockPublishUntilSubscriberAck.
+	// That is unnecessary with PreserveContext: a message that keeps the publishing handler's context
+	// can exceed the limit, one at a time. Give all routers on a pool the same value.
+	//
+	// A shared transaction, a batch and a dead hook each count as one transaction. Leased mode, joined
+	// transactions and your own calls of Do do not count. Messages wait in the order of their arrival,
+	// behind dead hooks, and the wait is not an attempt. A graceful shutdown handles waiting messages
+	// until CloseTimeout.
+	//
+	// A message's timeout also runs during the wait. If the wait takes more than half of it and the
+	// handler may need more than the rest, the message is nacked at its deadline instead. The estimate
+	// is twice the handler's longest run in this process, without runs that hung. A handler that
+	// starts and then times out spends an attempt.
+	//
+	// Handlers that query the pool can still deadlock it in these cases:
+	//   - The pool has one connection. Raise its size.
+	//   - A handler needs several extra connections at a time. Leave enough that one remains when
+	//     every running handler holds all but one of those it needs.
+	//   - The limit is in a pooler such as PgBouncer, or in a pgx pool behind database/sql. Call
+	//     SetMaxOpenConns with the number of connections that this process can get.
+	//   - Handlers join their subscriber's transaction. Add one spare connection per such subscription.
+	//   - A custom uow.Beginner hides the pool's size. Give those queries a separate pool.
+	//
+	// If no handler transaction begins or ends, connection_pool_exhausted is logged after callers have
+	// waited for 10 seconds on a full pool of two or more. Any other stall logs
+	// handler_transactions_stalled after 30 seconds. Each repeats at most every 5 minutes per pool.
 	SpareConnections int
 
 	// CloseTimeout is how long a graceful shutdown waits for running handlers. The forwarder then
 	// drains for up to Forwarder.DrainTimeout, which defaults to the shorter of CloseTimeout and 10
 	// seconds.
+	//
+	// The deadline is the same for brokers and the durable inbox, and a subscriber's own CloseTimeout
+	// does not extend it. The router logs the interrupted messages. Shortly after startup, it first
+	// spends up to half of the time storing messages that are near RabbitMQ's delivery limit.
 	//
 	// CloseTimeout defaults to 30 seconds.
 	CloseTimeout time.Duration
@@ -180,6 +252,10 @@ type Config struct {
 // DeadLetter configures a dead-letter topic. A message is published there when its delivery has
 // failed, after any immediate retries. The router uses Watermill's poison queue middleware for
 // this.
+//
+// A dead letter gets the metadata entries topic_poisoned, handler_poisoned, subscriber_poisoned and
+// reason_poisoned, which has up to 1,024 bytes of the error. A message that misses its ack deadline
+// is retried with backoff instead.
 type DeadLetter struct {
 	// Topic and Publisher must be set together. The failed message is published outside any
 	// transaction and then acked. Publisher therefore cannot be the outbox store's Publisher, which
@@ -192,9 +268,18 @@ type DeadLetter struct {
 //
 // A zero field selects the default. This differs from [inboxstore.Retention] and
 // [outboxstore.PurgePolicy], where zero retains rows indefinitely.
+//
+// The purges of the inbox and the outbox each use one connection until no expired row is left. On
+// SQLite, a purge leaves half of the time to other writers. The console's activity counts are
+// deleted after 7 days.
 type Retention struct {
 	// Processed is how long the inbox row of a processed message is retained, and thus how long
 	// duplicates are detected. A negative value means indefinitely. Defaults to 7 days.
+	//
+	// A row is retained longer while a dead or retrying message of its consumer has the same
+	// idempotency key, so that a later retry or replay is recognized as a duplicate. This comparison
+	// ignores the Config.Service prefix. A row of "service/handler" is also retained while "handler"
+	// has an unprocessed stored message with the same ID.
 	Processed time.Duration
 	// Stored is how long a message stored with [inboxstore.Store.Accept] is retained, with its
 	// payload, after it is processed. A negative value means indefinitely. Defaults to 24 hours.
@@ -204,6 +289,10 @@ type Retention struct {
 	Forwarded time.Duration
 	// Dead is how long dead messages are retained, in both the inbox and the outbox. A negative
 	// value means indefinitely. Defaults to 30 days.
+	//
+	// The errors of failed attempts are retained equally long, or for 30 days if Dead is negative.
+	// Failure records, which count attempts, are purged after the greater of Dead and Processed, or
+	// never if Dead is negative.
 	Dead time.Duration
 	// Every is the purge interval, with ±10% jitter. The first purge runs one interval after
 	// startup. It must not be negative. Defaults to 5 minutes.

@@ -45,7 +45,7 @@ func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdap
 func (c Config) validateAcceptWarnings(p *pipeline.Problems) {
 	for i, name := range c.AcceptWarnings {
 		p.Check(!slices.Contains(logline.RiskEvents, eventName(name)),
-			"AcceptWarnings[%d] %q is not a warning that Strict rejects; use the event name from the error or log line, or see the list in docs/configuration.md",
+			"AcceptWarnings[%d] %q is not a warning that Strict rejects; use the event name from the error or log line, or see the list in docs/reference/log-events.md",
 			i, inbox.Clean(name, 100))
 	}
 }

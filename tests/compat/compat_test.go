@@ -1,5 +1,5 @@
 // Package compat tests that what users have stored opens in this release. The databases in testdata were filled by
-// earlier ones; see fill. docs/upgrading.md lists them.
+// earlier ones; see fill. docs/formats.md lists them.
 package compat
 
 import (

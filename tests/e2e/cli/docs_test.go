@@ -13,10 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C1: the statements that docs/command-line.md gives to producers in other languages make rows that
+// C1: the statements that docs/formats.md gives to producers in other languages make rows that
 // are due at once and can be decoded.
 func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/command-line.md")
+	text, err := os.ReadFile("../../../docs/formats.md")
 	require.NoError(t, err)
 	statements := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
 	require.Len(t, statements, 3) // the third is that of MySQL, which tests/e2e/mysql runs

@@ -21,7 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
-// sqlProducer is the statement of docs/command-line.md, as a producer in another language sends it.
+// sqlProducer is the statement of docs/formats.md, as a producer in another language sends it.
 const sqlProducer = `INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at)
 SELECT $1, 'message-' || n, convert_to('{"n":' || n || '}', 'UTF8'), '{"type":"counted"}', now()
 FROM generate_series($2::int, $3::int) AS n`

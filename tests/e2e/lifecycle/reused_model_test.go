@@ -64,7 +64,7 @@ type storedCopy struct {
 	reused  bool // its ID starts with "reused-"
 }
 
-// reuseModel follows "Message IDs" in docs/configuration.md.
+// reuseModel follows "Reused message IDs" in docs/limits.md.
 type reuseModel struct {
 	effects  []string              // the handled payloads; the first has the original ID
 	stored   map[storedCopy]string // the last result of each unfinished or dead message

@@ -19,7 +19,7 @@ import (
 
 // C5, D6: a producer in another language stages a message by the statements of the documents.
 func TestC5_D6_ProducerInAnotherLanguage(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/command-line.md")
+	text, err := os.ReadFile("../../../docs/formats.md")
 	require.NoError(t, err)
 	block := regexp.MustCompile("(?s)```sql\n([^`]*outbox_messages_numbers[^`]*)```").FindStringSubmatch(string(text))
 	require.NotNil(t, block)

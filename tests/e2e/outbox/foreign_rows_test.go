@@ -89,7 +89,7 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 	}
 }
 
-// insertForeign writes a row as docs/command-line.md shows, with one value of its own.
+// insertForeign writes a row as docs/formats.md shows, with one value of its own.
 func insertForeign(t *testing.T, db *sqlx.DB, d dialect.Dialect, id, column, value, key string) {
 	t.Helper()
 	row := map[string]string{"topic": `'orders'`, "message_id": `'` + id + `'`, "payload": `'x'`, "metadata": `'{}'`, "ordering_key": key, "due_at": `now()`}

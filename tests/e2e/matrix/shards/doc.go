@@ -1,3 +1,3 @@
-// Package shards tests examples/shards and the procedures in docs/scaling.md. Its tests need the
+// Package shards tests examples/shards and the procedures in its README. Its tests need the
 // build tag matrix.
 package shards

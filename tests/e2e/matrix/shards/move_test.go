@@ -22,7 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
-// move runs the commands that docs/scaling.md gives for moving the tenant "acme".
+// move runs the commands that examples/shards/README.md gives for moving the tenant "acme".
 type move struct{ source, target string }
 
 func (m move) shell(t *testing.T, script string) string {
@@ -40,7 +40,7 @@ func (m move) shell(t *testing.T, script string) string {
 }
 
 func (m move) documented(t *testing.T, index int) string {
-	page, err := os.ReadFile(root + "/docs/scaling.md")
+	page, err := os.ReadFile(root + "/examples/shards/README.md")
 	require.NoError(t, err)
 	scripts := regexp.MustCompile("(?s)```sh\n( *psql .*?)```").FindAllSubmatch(page, -1)
 	require.Len(t, scripts, 2)

@@ -104,7 +104,7 @@ func TestWritingToAnotherShardDuplicatesEffects(t *testing.T) {
 	}
 }
 
-// TestIdleCostPerRouter logs the figures in docs/scaling.md. Its limits catch only large regressions.
+// TestIdleCostPerRouter logs the figures in tests/bench/README.md. Its limits catch only large regressions.
 func TestIdleCostPerRouter(t *testing.T) {
 	const routers = 10
 	observer := open(t, servicetest.PostgresDSN(t))
