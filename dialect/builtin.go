@@ -32,6 +32,12 @@ var SQLite = Dialect{
 // MySQL is the dialect for MySQL 8.0.21 and later and MariaDB 10.6 and later, with the driver
 // github.com/go-sql-driver/mysql. Open the pool with package mysqluow, which configures the
 // connections as the library's guarantees require.
+//
+// With another pool, the router fails at startup unless the isolation level is Read Committed. It
+// warns about the missing deadlock guard, disabled interpolateParams, and a lock timeout above 10
+// seconds. It shares no transactions, and can stay connected to the former primary after a
+// failover. With any pool, a binlog_format of STATEMENT fails every write and the CLI's check, and
+// startup warns about it. sql_safe_updates is supported.
 var MySQL = Dialect{
 	Name:       "mysql",
 	SQL:        sub("mysql"),

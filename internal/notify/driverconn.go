@@ -18,6 +18,10 @@ import (
 
 // FromDriver returns a Conn for a connection of lib/pq or pgx. The caller must have exclusive use
 // of conn, and must close it afterward.
+//
+// It also recognizes wrappers that embed the driver's connection, such as those of tracing
+// libraries. A connection from stdlib.OpenDBFromPool is not used, because listening would occupy a
+// connection of the pgx pool.
 func FromDriver(conn any) (Conn, error) {
 	c, err := introspect.Postgres(conn)
 	switch {
@@ -35,6 +39,9 @@ func FromDriver(conn any) (Conn, error) {
 
 // CheckDriver opens a connection, and logs [logline.Unreadable] if a listener would do so. It leaves
 // connection failures to the listener.
+//
+// That happens if the internals of lib/pq, pgx or database/sql have changed. Under Strict, the
+// router calls it, and startup then fails.
 func (n *Notifier) CheckDriver(ctx context.Context, logger watermill.LoggerAdapter) {
 	if n == nil {
 		return

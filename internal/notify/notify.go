@@ -105,6 +105,10 @@ func Of(work interface{ notifier() *Notifier }) *Notifier { return work.notifier
 //
 // The notification keeps the values of ctx, because the pool's hooks may require them. Canceling ctx
 // has no effect.
+//
+// Other calls never wait, so their notifications can be lost if the program exits immediately. The
+// sender and the receiver can each delay a wake-up by 50 ms. In a queue that was just claimed, a
+// backdated or replayed message can take about a second longer.
 func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 	if n == nil || len(queues) == 0 || n.unsupported.Load() {
 		return
@@ -138,6 +142,9 @@ func (n *Notifier) waitLimit(tokens []string) (limit time.Duration) {
 
 // AnnounceUnlessLocal is like Announce, but does nothing if the caller has signaled the channel
 // local and a watcher in this process receives from it.
+//
+// Other replicas then join in at their next poll. A forwarder with a topic filter does not count as
+// such a watcher.
 func (n *Notifier) AnnounceUnlessLocal(ctx context.Context, queue string, local <-chan struct{}) {
 	if n == nil {
 		return

@@ -23,6 +23,12 @@ import (
 //
 // Publish returns the result of reject for a message that cannot arrive unchanged. If the outcome depends
 // on the application's code or on AWS settings, Publish logs a risk instead, and fails only under Strict.
+//
+// An empty or non-UTF-8 text is rejected on both services. A character that [SQSAllows] excludes,
+// or more than nine metadata entries, is rejected on SQS and is a risk on SNS. A missing
+// deduplication ID on a FIFO topic is a risk, which is checked on SQS even with a custom marshaler.
+// A wrapper other than Watermill's metrics decorator, or a custom GenerateSendMessageInput, might
+// encode the message, and so turns rejections into risks.
 func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, reject func(error) error) message.Publisher {
 	wrapped := false
 	for _, layer := range unwrap.Layers(publisher) {

@@ -14,6 +14,8 @@ type Rescue struct {
 	// the delivery limit. The router delays the handlers until then, for at most 30 seconds,
 	// because a handler could crash the process before those messages are stored. Done can be
 	// called more than once.
+	//
+	// A graceful shutdown in that time also waits, for up to half of router.Config.CloseTimeout.
 	Done func()
 }
 

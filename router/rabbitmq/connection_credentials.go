@@ -95,6 +95,9 @@ func (c *connection) mayHaveExpired(cause error) bool {
 // would only interrupt the other users of the connection.
 //
 // It reports whether the credentials have changed. The error is that of the Credentials function.
+//
+// rabbitmq_access_denied is logged only if they have changed, so it does not reveal a missing
+// permission.
 func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err error) {
 	if !c.mayHaveExpired(cause) {
 		return false, nil

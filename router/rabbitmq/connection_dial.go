@@ -28,6 +28,10 @@ var errSlowNode = errors.New("the node did not respond before another node conne
 // dialNodes makes one round of the nodes and returns the first connection that opens. It dials the
 // next node as soon as a dial fails, or after nextNodeAfter. The round starts after the node that
 // was connected last, because that node has probably just failed.
+//
+// The reconnect backoff applies between rounds, not between nodes. Only a lost connection causes a
+// failover. A connection therefore does not move back to a recovered node, or leave a node that is
+// cut off from the cluster but keeps its client connections open.
 func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 	l, err := c.fetchLogin()
 	if err != nil {
@@ -120,6 +124,8 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 }
 
 // dialTimeout returns the timeout for connecting to n, including the handshakes. 0 means no limit.
+//
+// The URL parameter connection_timeout, in milliseconds, replaces the 10 seconds of nodeTimeout.
 func (c *connection) dialTimeout(n node, customDial bool) time.Duration {
 	switch {
 	case customDial && !c.clustered:

@@ -24,4 +24,13 @@
 //
 // The nodes are tried in order, and a lost connection is reopened on the next node. To rotate
 // passwords without a restart, set [PublisherConfig.Credentials] and [SubscriberConfig.Credentials].
+//
+// All addresses must have the same scheme and virtual host. The default port is 5672, or 5671 with
+// TLS. In a list of URLs, query parameters apply only to their own URL. A comma in a password or
+// virtual host must be written as %2C only if the text around it looks like another address.
+//
+// If you set Connection.AmqpConfig.Dial, give every host a port or use a list of URLs. Otherwise
+// Dial receives a list such as "a,b" as one host name. Dial must be safe for concurrent use.
+//
+// Logs name the node in the field broker. Logs and errors never contain the password.
 package rabbitmq

@@ -27,6 +27,11 @@ import (
 //   - [outboxstore.ErrUnavailable]: the broker is unreachable or is not accepting any messages.
 //
 // This package's error variables identify the specific cause.
+//
+// The publisher declares each exchange with the TopologyBuilder on first use, and again after its
+// channel was closed. It reconnects with the backoff in Connection.Reconnect, limited to about one
+// second. Messages are persistent unless the marshaler makes them transient, as that of a
+// non-durable watermill-amqp configuration does.
 type Publisher struct {
 	cfg        PublisherConfig
 	logger     watermill.LoggerAdapter

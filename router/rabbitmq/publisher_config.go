@@ -32,10 +32,17 @@ type PublisherConfig struct {
 	//
 	// An error from the function never counts as a rejection of a message. The error is logged, so
 	// it must not contain secrets. By default, the credentials in the URI are used.
+	//
+	// One result is used for all nodes. During an outage, the function can be called ten times per
+	// second, so cache expensive credentials. While connecting, its error or a rejected login
+	// counts as a broker outage. It must be safe for concurrent use, and cannot be combined with
+	// Connection.AmqpConfig.SASL.
 	Credentials func(ctx context.Context) (username, password string, err error)
 	// AllowUnroutable treats a message as published even if no queue is bound for it. The broker
 	// discards such a message. This suits a fanout exchange that may have no subscribers yet. By
 	// default an unroutable message fails with [ErrUnroutable].
+	//
+	// It is implied if Exchange.Type is x-delayed-message.
 	AllowUnroutable bool
 	// ConfirmTimeout is how long the broker may take to confirm a message. It is also the timeout
 	// for each network write. Defaults to 30 seconds.

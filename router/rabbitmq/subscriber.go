@@ -27,6 +27,10 @@ import (
 // Each subscription delivers up to InFlight messages at a time, which can be acked or nacked in any
 // order. If a router's handler has an OrderingKey, messages with the same key are delivered one at a
 // time, in queue order. Subscriber is safe for concurrent use.
+//
+// It reconnects with the backoff in Connection.Reconnect, and also resumes if the broker cancels
+// its consumer because the queue was deleted or has moved. RabbitMQ streams are not supported.
+// IsMessageRedelivered of watermill-amqp v3 works for its messages.
 type Subscriber struct {
 	inherited
 
@@ -150,6 +154,9 @@ func (q *subscription) idle() {
 
 // SubscribeInitialize declares the topology for topic, so that its queue receives messages before
 // the first subscription.
+//
+// It does not consume messages. Declaring early is also safer: a single RabbitMQ 4.2.5 node that is
+// killed a second after declaring a quorum queue can fail to recover that queue.
 func (s *Subscriber) SubscribeInitialize(topic string) error {
 	if !s.enter() {
 		return ErrClosed
@@ -224,6 +231,9 @@ func (*Subscriber) Redelivered(msg *message.Message) bool { return Redelivered(m
 //
 // The message is requeued after a delay, or when the subscription ends. The delay is 1 second and
 // doubles with each redelivery by a quorum queue, up to 5 minutes.
+//
+// With an InFlight of 1, the delay also holds up later messages. Before RabbitMQ 4.3, these
+// requeues count as deliveries, and reach a limit of 20 after about an hour.
 func (*Subscriber) GiveBack(msg *message.Message) {
 	if givenBack := delivery.ReceiptIn(msg.Context()).GivenBack; givenBack != nil {
 		givenBack.Store(true)

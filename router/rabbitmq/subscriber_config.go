@@ -31,6 +31,9 @@ type SubscriberConfig struct {
 	// nack. If the handler has a router.SubscriberConfig.OrderingKey and InFlight is above 1, it is
 	// four times InFlight, because messages also wait for earlier messages with their key.
 	//
+	// When a shared transaction fails, its messages can fall back to separate transactions. With a
+	// Batch of 100, an unlimited pool can then open 400 connections.
+	//
 	// Defaults to Consume.Qos.PrefetchCount if that is above 1; the preset configurations of
 	// watermill-amqp set it to 1. Otherwise it defaults to 16. Package router replaces the 16 with
 	// twice router.BatchConfig.MaxMessages for a batch handler, and with four times

@@ -19,6 +19,10 @@ type soleConsumer struct {
 // mayHaveFormerConsumer reports whether a subscription that orders by key must not consume yet. A
 // queue with a single active consumer needs no check, because it makes the new consumer wait. A
 // queue with several consumers has no order to keep.
+//
+// A subscription that was the queue's only consumer waits up to a minute if it finds exactly one
+// consumer after a reconnect. It stays ready meanwhile. If that consumer is a competing replica,
+// later reconnects do not wait. A restarted process does not wait.
 func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 	if !c.byKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return false, nil

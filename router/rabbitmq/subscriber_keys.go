@@ -105,6 +105,9 @@ func (c *consumer) deliverUntilSettled(k *keyed) {
 
 // deliverOnce sends a copy of the message to the handler once the in-flight limit allows, and waits
 // for the result. It reports whether the message must be delivered again, and after which delay.
+//
+// The delay is 100 ms, or a second if the message was not handled or the router overrides the
+// queue's dead-lettering. A failed message with an empty key is requeued immediately.
 func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	select {
 	case c.places <- struct{}{}:
@@ -168,6 +171,10 @@ func (c *consumer) failed(k *keyed) (again bool) {
 }
 
 // mustStore reports whether the router must store the message in the inbox instead of handling it.
+//
+// That is so after 10 minutes without an ack, even if Retry.Aside is off. Without a dead-letter
+// exchange, it is also so when failures have used half of a known delivery limit. To make the limit
+// known, declare the queue's type or set DeliveryLimit.
 func (c *consumer) mustStore(k *keyed) bool {
 	if k.tag <= c.rescueUpTo.Load() {
 		return true

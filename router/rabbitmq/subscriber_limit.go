@@ -54,6 +54,9 @@ func (c SubscriberConfig) failureLimit(counts bool) (limit int64, limited bool) 
 // delivery limit. It returns 0 if the queue is classic, is unlimited or has a dead-letter exchange.
 // A queue without a type is treated as a quorum queue, because that may be the virtual host's
 // default.
+//
+// A limit of 6 leaves only four deliveries for the move, and a large prefetch count takes longer to
+// store.
 func (c SubscriberConfig) rescueCount() int64 {
 	limit, configured := c.deliveryLimit()
 	if !configured {
@@ -66,6 +69,11 @@ func (c SubscriberConfig) rescueCount() int64 {
 }
 
 // deliveryCount returns how often a quorum queue has counted a return of the message.
+//
+// Immediate retries happen within one delivery, and do not count. RabbitMQ 4.3 and later do not
+// count messages that are nacked unhandled, but count every message that a closing channel returns.
+// With an InFlight of 1 or ordering by key, a shutdown therefore still uses one delivery per
+// unfinished message.
 func deliveryCount(d amqp.Delivery) int64 {
 	if !d.Redelivered { // a republished message can carry the header of its former queue
 		return 0

@@ -61,6 +61,8 @@ func replace(in, from, to any) any {
 
 // reread rebuilds a delivery that could not be unmarshaled, and passes it to the configured
 // marshaler again.
+//
+// The router has stored such a message as dead, under a generated ID that starts with "invalid-".
 func (s *Subscriber) reread(payload []byte, original string) (*message.Message, error) {
 	var d amqp.Delivery
 	packed, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(original)))

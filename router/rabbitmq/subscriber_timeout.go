@@ -37,6 +37,8 @@ func (q *subscription) timeoutReorders() bool {
 
 // ownTimeout returns the consumer timeout that the subscription must apply, or 0. It has no default,
 // because each close counts toward the delivery limit, and the broker's timeout may be much longer.
+//
+// It is x-consumer-timeout, in milliseconds, of Consume.Arguments or Queue.Arguments.
 func (q *subscription) ownTimeout() time.Duration {
 	cfg := q.subscriber.cfg
 	if !q.timeoutReorders() {
@@ -59,6 +61,9 @@ func closesAtTimeout(version string) bool {
 
 // arguments returns the arguments of basic.consume. They override a timeout that could change the
 // order. Only quorum queues accept that argument.
+//
+// If Queue.Arguments declares a quorum queue, the timeout of the server or a policy is thus raised
+// to almost 25 days.
 func (c *consumer) arguments() amqp.Table {
 	cfg := c.subscriber.cfg
 	quorum := cfg.Queue.Arguments["x-queue-type"] == "quorum" || cfg.Consume.Arguments[timeoutArgument] != nil

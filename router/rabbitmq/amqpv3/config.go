@@ -16,6 +16,8 @@ import (
 // QueueBind.GenerateRoutingKey receives the topic, and a topology builder receives v3's parameters.
 // All other settings behave as package rabbitmq documents for v2. Changes to the returned
 // configuration also take effect.
+//
+// In v2, GenerateRoutingKey receives the queue name instead of the topic.
 func Config(cfg v3.Config) v2.Config {
 	return v2.Config{
 		Connection: v2.ConnectionConfig{
