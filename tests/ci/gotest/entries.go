@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// release is a version of a server. docs/versions.md lists the releases of every entry.
+// release is a version of a server. tests/README.md lists the releases of every entry.
 type release struct {
 	product  string
 	version  string   // the reported version must equal it or extend it, as 8.4.2 extends 8.4

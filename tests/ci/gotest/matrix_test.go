@@ -15,7 +15,7 @@ import (
 )
 
 func TestVersionsPageListsTheEntries(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/versions.md")
+	page, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	var documented, declared []string
 	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| (.+?) \\|").FindAllStringSubmatch(string(page), -1) {

@@ -131,7 +131,7 @@ func TestB11_C7_TransportsKeepTheOrderAfterAFailure(t *testing.T) {
 	t.Parallel()
 	onTransports(t, func(t *testing.T, name string) {
 		var cfg router.SubscriberConfig
-		if name == "nats" || name == "redis" || name == "amqp" { // as in the table of docs/transports.md
+		if name == "nats" || name == "redis" || name == "amqp" { // as in docs/transports.md
 			cfg.Ordered = router.On
 		}
 		t.Run("without OrderingKey", func(t *testing.T) { orderAfterAFailure(t, name, cfg) })

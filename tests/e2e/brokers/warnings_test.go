@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
-// What docs/transports.md warns of is so in the releases that go.mod names. Where one of these tests fails with a newer release, the
+// What docs/limits.md warns of is so in the releases that go.mod names. Where one of these tests fails with a newer release, the
 // warning can go.
 
 func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {

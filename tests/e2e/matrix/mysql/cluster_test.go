@@ -19,7 +19,7 @@ import (
 // topology is a running cluster. Its subtests share it, because it takes long to start.
 type topology struct {
 	*services.Cluster
-	required string // the connection string parameter that docs/mysql.md requires
+	required string // the connection string parameter that docs/databases.md requires
 	stale    string // a parameter that allows stale reads
 }
 
