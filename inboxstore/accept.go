@@ -109,6 +109,8 @@ func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]in
 //
 // If two transactions accept the same message concurrently, the second waits for the first to end,
 // for at most [LockWait].
+// On MySQL, MariaDB and SQLite, the connection's lock timeout applies instead. If the original is
+// already committed, Accept does not wait, even while a handler is processing it.
 func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if _, err := s.conn(ctx); err != nil {
 		return nil, err

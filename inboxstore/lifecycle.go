@@ -28,6 +28,18 @@ import (
 // stored in the retry queue and has no inbox row. It is deduplicated on delivery, exactly like a
 // redelivery.
 //
+// The state columns hold these values. In the retry queue, the consumer column has the suffix
+// " (waits for its next try)".
+//
+//	message                                   inbox_messages  inbox_stored
+//	accepted: pending, scheduled or retrying  a               accepted
+//	accepted: running                         a               leased
+//	accepted: processed                       p               processed
+//	broker: running in leased mode            l               no row
+//	broker: in the retry queue                no row          accepted, or leased while it runs
+//	broker: processed                         p               no row
+//	dead                                      no row          dead
+//
 // A delivery from the inbox can change its row only while it holds the lease. If a delivery of the
 // same message from the broker fails, that lease is revoked.
 //

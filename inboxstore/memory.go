@@ -25,7 +25,9 @@ import (
 //   - Its contents are lost when the process exits.
 //   - It has no AcceptTx, TryBeginShared, Backlog or StoredConsumers method.
 //   - It lacks the operator methods for retrying messages: ListWaiting, ReadWaiting, RetryNow,
-//     RetryAllNow, GiveUp and GiveUpAll.
+//     RetryAllNow, GiveUp and GiveUpAll. Use Failing to see failed deliveries.
+//   - It uses the process's clock.
+//   - The router cannot warn about its stored messages that have no handler.
 //   - It takes no options, so the defaults of [LockWait] and [MaxPayload] apply.
 //   - It does not track consumer renames, and never purges the originals of edited messages.
 //

@@ -34,6 +34,8 @@ import (
 // handler's transaction marks an accepted message as processed. That locks the row against other
 // claims until the transaction ends, and a delivery that has lost its lease cannot commit. Without
 // the middleware, an ack completes the message if the lease is still held.
+//
+// Log messages about claims and lease renewals begin with "Inbox".
 type Subscriber struct {
 	inherited
 	store Acceptor
@@ -200,6 +202,9 @@ type SubscriberConfig struct {
 	// HandleTimeout limits one delivery of a message that Accept stored. When it expires, the
 	// message's context is canceled. It does not apply to delayed retries of messages that came
 	// from a broker.
+	//
+	// The timeout includes the wait for a free worker. It counts as a failed attempt only if that
+	// wait was shorter than a tenth of HandleTimeout.
 	//
 	// Defaults to 30 minutes.
 	HandleTimeout time.Duration

@@ -58,6 +58,10 @@ type AttemptsConfig struct {
 	// that a message that crashes the process eventually becomes dead. It costs two extra short
 	// transactions per message.
 	//
+	// A success removes the count. If the last attempt crashes, the next delivery marks the message
+	// as dead without running the handler, unless it is processed or another delivery is handling
+	// it. In leased mode, the lease must expire first.
+	//
 	// By default, a delivery is counted after it has failed.
 	CountBeforeStart bool
 	// Retry returns the retry policy for a message. If Retry is set, [RetryPolicy.CountBeforeStart]
@@ -417,6 +421,10 @@ func (e *executor) logUnavailable(err error) {
 //
 // Outside a handler, Attempt returns 0 and no error. It returns [errors.ErrUnsupported] if the
 // handler has no inbox, or if the inbox store cannot report the count.
+//
+// The number can exceed MaxAttempts, for example while a dead hook fails. It can be too low in a
+// joined transaction at Repeatable Read or Serializable, which does not see the failures that
+// another replica has recorded since it began.
 func Attempt(ctx context.Context) (int, error) {
 	d := delivery.In(ctx)
 	n, _ := ctx.Value(attemptKey{}).(*attemptContext)

@@ -30,9 +30,24 @@ import (
 // If the hook fails, panics or times out, the transaction is rolled back and the message is not
 // dead. The message is delivered again with backoff, until its handler or the hook succeeds.
 //
+// That backoff follows the schedule, but eventually reaches a limit of about 5 minutes. Meanwhile,
+// the message is listed as retrying with the hook's error. Without a retry queue, it stays unacked
+// and is nacked at the hold limit. A retry skips the handler if the message has no valid ID, or has
+// exhausted its attempts under CountBeforeStart.
+//
 // The hook does not run if an operator gives up on the message, if its stored row cannot be
 // decoded, or if it goes from its broker to a dead-letter topic or exchange. It requires a store of
 // package inboxstore.
+//
+// Do not commit or roll back the transaction. A rollback is a failure of the hook. After a commit,
+// the message is dead and the hook is not retried, even if it returns an error.
+//
+// If a subscriber decorator or a middleware outside the chain acks a stored message, the inbox
+// subscriber runs the hook. The hook then has 10 seconds and can take a spare connection. A failure
+// is retried and logged like a nack.
+//
+// The hook's record is a processed message of the consumer "(dead hook)/NAME", so do not use that
+// prefix. The console lists these records, but Find reports one only if you name its consumer.
 type DeadHook func(ctx context.Context, dead inbox.Dead) error
 
 // markInvalidDead stores a message as dead because it cannot be decoded, or its ID or idempotency

@@ -97,6 +97,7 @@ func (e *executor) count(r identity.Record, cause error, counted bool) (n int, k
 // excuseEarly keeps a failure from counting as an attempt if the broker has redelivered the message
 // before its backoff elapsed. That can happen if the message stays unacked during the backoff,
 // because it can move to another process, or if its ack arrives too late.
+// The failure still counts with CountBeforeStart, or if the error requests a delay.
 func (e *executor) excuseEarly(r identity.Record, cause error, counted, unacked bool) identity.Record {
 	scheduled := len(e.policy.Pauses) > 0 && !counted && RetryAfter(cause) == 0
 	if scheduled && (unacked || errors.Is(cause, delivery.ErrAckDeadline)) {

@@ -32,6 +32,12 @@ import (
 // called once per message, each time in a separate transaction, so that a failing message does not
 // block the others. It must therefore also work for a batch of one message. Return a [BatchError]
 // to identify the failed messages; the others are then retried together.
+//
+// The same happens after a panic, a failed transaction, or the cancellation of any message's
+// context, which also cancels ctx. ctx has the values of the first message. Middlewares do not run
+// again for the repeated calls. The process remembers up to 1,000 messages that failed
+// individually, and passes each alone until it succeeds. A message whose lease from leased mode has
+// expired is also passed alone.
 type BatchFunc func(ctx context.Context, messages []*message.Message) ([]*message.Message, error)
 
 // BatchError identifies the messages that failed in a [BatchFunc]. It maps the index of each failed

@@ -121,7 +121,13 @@ type ChainConfig struct {
 //	watermillRouter.AddConsumerHandler("billing", "orders_placed", subscriber, charge)
 //	watermillRouter.AddConsumerHandler("billing_stored", "orders_placed", stored, charge)
 //
-// The chain obeys a pause of the consumer; see the Pause method of the inbox store.
+// The chain obeys a pause of the consumer; see the Pause method of the inbox store. During a pause,
+// package rabbitmq stops consuming after the first message, and Policy.Hold defaults to 10 minutes
+// for it. With an unrecognized subscriber and no Policy.Hold, a held message stays unacked until its
+// context is canceled.
+//
+// If a handler calls watermill-sql's TxFromContext without a Joiner, each delivery fails without
+// spending an attempt.
 //
 // The chain applies to all handlers of the router. Handlers that use [Batch], [Leased] or [Shared]
 // need a separate router.
@@ -129,6 +135,8 @@ type ChainConfig struct {
 // Do not add the chain to a router of package router, which already runs the same pipeline. That
 // router also checks the database at startup, shuts down gracefully, delivers stored messages,
 // forwards the outbox and purges old rows.
+// Unlike that router, the chain cannot inspect the subscriber. It knows only the subscriber's name
+// and its own Policy.
 func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 	if err := cfg.Validate(); err != nil {

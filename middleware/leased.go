@@ -82,6 +82,11 @@ const maxHold = 5 * time.Second
 //
 // Another delivery that arrives during the lease is held for the rest of the lease, up to 5
 // seconds. It then fails with [inbox.ErrInFlight].
+//
+// A delivery after the lease has expired takes over the message with a new lease token. Neither
+// ErrInFlight nor ErrLeaseLost counts as an attempt. Another message with the same idempotency key
+// is also nacked during the lease. Its redelivery is skipped if the first message has succeeded,
+// and handled otherwise.
 func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.HandlerMiddleware {
 	cfg.Inbox.setDefaults()
 	cfg.UnitOfWork.setDefaults()

@@ -68,6 +68,16 @@ func (c SharedConfig) Validate() (err error) {
 //   - for a message whose handler runs longer than five seconds; that run is canceled and repeated
 //
 // If [SharedConfig.Validate] returns an error, every message fails with that error.
+//
+// Redeliveries, delayed retries, replays and messages that recently failed in this process also get
+// separate transactions.
+//
+// Up to 3 shared transactions run at a time. For a handler that takes over 0.3 ms per message, that
+// limit grows up to 16, or up to 32 if the pool's maximum size allows it.
+//
+// On PostgreSQL, the returned messages are inserted just before the commit. A later handler's SQL
+// therefore does not see them, and the insert runs with the last handler's role. Their content and
+// the order of each key are unaffected. Published and appended messages are inserted immediately.
 func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.HandlerMiddleware {
 	if err := cfg.Validate(); err != nil {
 		return func(message.HandlerFunc) message.HandlerFunc {

@@ -356,10 +356,21 @@ func (t *sharedTx) logRolledBack(line logline.Info, err error) {
 
 // errOutputTogether marks a failure to insert the output of a shared transaction together. It does
 // not identify a message, so the handlers run again with one insert each.
+//
+// Besides a failed insert, the causes are:
+//   - A returned message is a duplicate.
+//   - A handler cancels or reschedules a message that an earlier handler returned.
+//   - A handler writes to the outbox after an earlier one returned a message with an ordering key.
 var errOutputTogether = errors.New("the returned messages could not be inserted together")
 
 // bufferOutput lets the outbox buffer the returned messages until [sharedTx.flush]. It requires a
 // store that blocks a handler's commit, which would lose the buffered messages.
+//
+// The outbox does not buffer if the insert could depend on a handler's search_path or SET LOCAL:
+//   - The process runs no forwarder, and the dialect does not name the schema.
+//   - The outbox store is wrapped.
+//   - The table has a trigger, a rule, row-level security, partitions, an added column or check
+//     constraint, or a computed default. Transactions detect such a change after one second.
 func (t *sharedTx) bufferOutput(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

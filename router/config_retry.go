@@ -38,6 +38,11 @@ type Retry struct {
 	//
 	// Defaults to [Auto], which is Off for a subscriber that delivers in order and On for an
 	// unordered subscriber; see SubscriberConfig.Ordered.
+	//
+	// The first of these that is set applies: SubscriberConfig.Retry.Aside,
+	// SubscriberConfig.Ordered, Config.Retry.Aside. Turning on the first two together requires an
+	// OrderingKey. An explicit Off blocks the whole partition or topic, even with an OrderingKey. A
+	// message that the inbox delivers stays there during its backoff, regardless of Aside.
 	Aside Switch
 	// MaxAttempts is the number of failed deliveries after which a message is stored as dead in the
 	// inbox. The count survives restarts of the process and the broker. A negative value means no

@@ -26,10 +26,25 @@ type SubscriberConfig struct {
 	// Defaults to the handler's name, prefixed with Config.Service.
 	Consumer string
 	// MessageID returns the ID by which a message is deduplicated. Defaults to the message's UUID.
+	//
+	// MessageID and IdempotencyKey receive the message that the middlewares pass on, so they can
+	// read a decrypted payload. They are also called before the middlewares, and must tolerate the
+	// message as the broker delivered it. Those results identify a stored message until it passes
+	// the middlewares, for example if a middleware rejected it, an operator edited it, or it was
+	// stored near the broker's delivery limit. To avoid that provisional identity, compute the ID
+	// and the key from the delivered message alone.
 	MessageID func(*message.Message) string
 	// IdempotencyKey returns a business key by which the message is also deduplicated, and the
 	// tenant that scopes the key. An empty key means that the message has none. By default messages
 	// are deduplicated only by ID.
+	//
+	// The key of a retry or replay depends on what the function reads:
+	//   - A context value that the retry lacks, such as the transport's: the stored key is used,
+	//     even after an edit.
+	//   - The result of a decorator or middleware: the stored key is used, unless the message was
+	//     edited or has never passed the middlewares.
+	//   - Only the delivered message: the key is computed again, so a fix takes effect. So is a key
+	//     that was empty.
 	IdempotencyKey func(*message.Message) (tenant, key string)
 	// Redelivered reports whether the broker has delivered the message before. The router looks up
 	// such a message in the inbox before it begins a transaction, so a duplicate is skipped in one
@@ -49,7 +64,9 @@ type SubscriberConfig struct {
 	// or Serializable. After a serialization failure, the handler runs again in a new transaction.
 	// MySQL and MariaDB do not support Repeatable Read here, and [Leased] mode has no transaction.
 	//
-	// A joined transaction keeps its subscriber's level, and the router warns if that is weaker.
+	// The level also applies to shared transactions, batch handlers and the dead hook. A joined
+	// transaction keeps its subscriber's level. The router warns if that is weaker, but cannot check
+	// it on MySQL or MariaDB.
 	//
 	// Defaults to the level of the unit of work. With a Joiner for watermill-sql, it defaults to that
 	// subscriber's usual level, so that replayed messages run at the same level as others.
@@ -62,13 +79,16 @@ type SubscriberConfig struct {
 	// a batch handler.
 	//
 	// Sharing needs several messages in flight. A subscriber of package rabbitmq or kafka raises its default
-	// in-flight limit to match. Other subscribers need [Parallel].
+	// in-flight limit to match, unless its PrefetchCount is above 1. Other subscribers need [Parallel].
+	// watermill-kafka always delivers one message per partition.
 	//
 	// Defaults to 1, which gives each message a separate transaction.
 	Batch int
 	// Lease is how long a message stays reserved in [Leased] mode unless the lease is renewed. The
 	// router renews it after a quarter of that time. Lease must be at least 100 milliseconds.
 	// Defaults to 1 minute.
+	//
+	// An accepted message uses Config.Accepted.Lease instead.
 	Lease time.Duration
 	// Retry overrides the router's retry settings field by field. Pauses and MaxAttempts are an
 	// exception: setting either overrides both.
@@ -82,10 +102,29 @@ type SubscriberConfig struct {
 	//
 	// Defaults to [Auto], which infers the ordering from the subscriber. The router logs the result
 	// at startup.
+	//
+	// A wrapper might impose an order, so it makes an unordered subscriber's ordering unknown; see
+	// [Configure]. [Parallel] makes a subscriber unordered, except for Kafka, watermill-sql and a
+	// stated order. A FIFO queue still orders each message group.
 	Ordered Switch
 	// Transport states how the subscriber delivers messages. Each field that is set overrides the
 	// subscriber's [transport.Describer] method and the router's inference. Ordered takes precedence over
 	// Transport.Ordering.
+	//
+	// For each unset field, the outermost wrapper that states it wins. State Unordered outside your
+	// wrappers, because a wrapper may add an order. The methods InOrder() bool, InFlight() int and
+	// AckDeadline() time.Duration each state one property. Describer takes precedence over them,
+	// unless it repeats the value of an embedded subscriber of this library.
+	//
+	// The hold limit is how long a failed message can stay unacked during its backoff:
+	//   - 5 seconds with watermill-sql, a Joiner or an unreadable ack deadline
+	//   - 15 minutes with RabbitMQ, Kafka or a subscriber that has the method InOrder
+	//   - 10 seconds with Watermill's other subscribers, if they are not wrapped
+	//   - otherwise 20 seconds, or 10 seconds if the ack deadline is known
+	//
+	// It never exceeds half of the ack deadline. The router reads that from AckWaitTimeout (NATS),
+	// MaxIdleTime (Redis Streams), AckDeadline (watermill-sql) or sarama's Rebalance.Timeout
+	// (watermill-kafka, whose hold limit is thus 30 seconds by default).
 	Transport transport.Properties
 	// OrderingKey returns the ordering key of a message, or "" if it has none.
 	//
@@ -97,6 +136,9 @@ type SubscriberConfig struct {
 	// A failed message with a key is stored in the retry queue, and later messages with that key
 	// are queued behind it. Messages with other keys continue. This costs one lookup per message.
 	// Defaults to the record's key with package kafka. Other messages have no ordering key by default.
+	//
+	// On an ordered subscriber, a message with an empty key waits for a failed message of its
+	// partition that also has an empty key.
 	OrderingKey func(*message.Message) string
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for this subscriber.
 	// Both default to [Auto], which uses the router's setting.
@@ -135,6 +177,19 @@ func (m Mode) String() string {
 //
 // If calls are nested, the outermost call replaces all settings of the inner calls. Apply Configure
 // outside any custom wrappers, so that the router can check the settings before any handler starts.
+//
+// The router inspects the subscriber inside a wrapper that has a method Unwrap()
+// message.Subscriber, or exactly one subscriber field and no mutex. A wrapped ordered subscriber is
+// still ordered. A wrapped unordered subscriber has an unknown ordering, and a wrapped GoChannel
+// has the inbox on by default. The following do not change those defaults:
+//   - an inspectable wrapper whose String method returns the inner subscriber's name
+//   - Watermill's transform and metrics decorators around a custom [transport.Describer] that
+//     states Ordering or Nack
+//   - decorators that are added with AddSubscriberDecorators
+//
+// Without Configure, the router finds a cqrs processor's subscriber by reading private fields of a
+// Watermill decorator. If a Watermill release changes them, the router warns at startup, and
+// delayed retries and replays work only with Configure.
 func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subscriber {
 	if cfg.Batch > 1 {
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))

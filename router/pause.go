@@ -110,6 +110,10 @@ func (h *handler) pausedAs(msg *message.Message) string {
 }
 
 // pausePlan decides how a message from the broker waits for the end of a pause.
+//
+// A held message is nacked at the hold limit and held again, which has no effect on Kafka,
+// watermill-sql or GoChannel. If package rabbitmq has stopped consuming, the message instead stays
+// in its queue. With InFlight 1, each replica can store one more message before it stops.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p, d := &h.plan, delivery.In(msg.Context())
 	_, partitioned := introspect.Partition(d.Context)

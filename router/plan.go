@@ -48,7 +48,7 @@ const (
 	failNack                strategy = "nack"                  // the broker redelivers it immediately
 	failBroker              strategy = "broker"                // it is nacked, and the broker dead-letters it
 	failTopic               strategy = "topic"                 // it is published to the dead-letter topic
-	failHold                strategy = "hold"                  // it stays unacked during the backoff
+	failHold                strategy = "hold"                  // it blocks later messages during the backoff
 	failStore               strategy = "store"                 // it is acked and stored in the retry queue
 	failHoldUntilConcurrent strategy = "hold_until_concurrent" // hold until concurrency is seen, then store
 )

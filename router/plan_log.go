@@ -13,6 +13,11 @@ import (
 )
 
 // logFields returns the fields of the "Handler plan" log line, which lists a handler's settings.
+// Every handler has that line, including those of cqrs processors. These fields need explanation:
+//   - subscriber is the type inside any wrappers, if the router recognizes it.
+//   - concurrency is the number of messages in flight.
+//   - stored_messages reports whether the handler receives retries, replays and accepted messages.
+//   - on_failure is a [strategy].
 func (p *plan) logFields() watermill.LogFields {
 	policy, attempts, concurrency := p.brokerPolicy, "unlimited", "unknown"
 	if p.transport.Inbox {

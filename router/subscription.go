@@ -252,6 +252,8 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	}
 	// Begin takes the snapshot of the message that is stored for a retry if the handler fails. Take
 	// it before the application's subscriber decorators run, because they run again on the retry.
+	// A decorator's output is stored instead if it is a new message, and either its UUID differs or
+	// the handler has a custom MessageID.
 	d := delivery.Begin(msg, p)
 	d.Shortened.Store(resent)
 	s.decodeAgain(msg, d.Stored)

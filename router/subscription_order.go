@@ -113,6 +113,11 @@ func (p *plan) ackDelay() time.Duration {
 // orderedHold returns the settings with which a failed message from the broker is stored in the retry
 // queue, and later messages are stored behind it. It returns the zero value if the subscription
 // does not preserve the order in this way.
+//
+// The messages get a generated ordering key, such as "(topic orders, partition 3)". Checking that
+// key costs one query even if no message has failed, which the concurrent messages of a handler
+// share. The context values of watermill-kafka and OpenTelemetry spans do not prevent storing a
+// message.
 func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	p, rescues := &s.plan, s.rescued.Load() != nil
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A

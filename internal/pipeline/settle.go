@@ -128,6 +128,9 @@ type redelivery struct {
 	last  bool // the latest run began after the delivery was canceled
 }
 
+// The backoff after a handler's Nack follows Retry.Pauses, or starts at minRedeliveryDelay without
+// a schedule. It starts again after a restart. An accepted message uses Accepted.MinRetry and
+// Accepted.MaxRetry instead.
 const (
 	minRedeliveryDelay = time.Second
 	maxDiscardDelay    = 30 * time.Second
