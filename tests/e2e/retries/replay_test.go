@@ -97,7 +97,7 @@ func TestA17_B11_DeadMessageLeavesNoRetry(t *testing.T) {
 
 func TestB7_DocumentedReplayLoopEnds(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		manual, err := os.ReadFile("../../../docs/dead-letters.md")
+		manual, err := os.ReadFile("../../../docs/retries.md")
 		require.NoError(t, err)
 		require.Contains(t, string(manual), "page.Age = time.Since(began)")
 
