@@ -113,6 +113,10 @@ func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 // Detach returns a context derived from ctx that carries no transaction. Use it for work that must
 // not join the transaction, such as handling a message that an in-process broker delivers with its
 // publisher's context.
+//
+// A goroutine that outlives a handler cannot use its transaction, and most transports cancel the
+// message's context after the ack. Before starting such a goroutine, create its context with
+// context.WithoutCancel(uow.Detach(msg.Context())).
 func Detach(ctx context.Context) context.Context {
 	if innermost(ctx) == nil {
 		return ctx

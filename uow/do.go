@@ -60,15 +60,22 @@ func because(ctx context.Context, err error) error {
 	return err
 }
 
-// Join calls fn in a savepoint of a transaction that the caller owns. If fn fails, Join rolls back
-// to the savepoint. Join never commits; the caller does.
+// Join calls fn in a savepoint of a transaction that the caller owns. If fn fails or panics, or ctx
+// is canceled, Join rolls back to the savepoint. Join never commits; the caller does.
 //
 // native is a *sql.Tx or *sqlx.Tx, a pgx.Tx if the unit of work uses pgxuow, or a transport's
-// [Joined].
+// [Joined]. An ORM's wrapper, such as a bun.Tx, causes [ErrWrongType]. [Tx] returns the transaction
+// as it was passed, so a *sql.Tx cannot be retrieved as a *sqlx.Tx.
 //
 // If the transaction is no longer usable, Join returns an [OpError] whose Op is "join". This
 // happens if the transaction had already ended, if fn ended it, or if the rollback to the savepoint
 // failed. In the last case, Join rolls back the whole transaction.
+//
+// The library cannot tell when the caller commits, so [AfterCommit] returns [ErrJoined], and the
+// outbox forwarder finds new messages through a notification or poll.
+//
+// On PostgreSQL at Repeatable Read or Serializable, a write that conflicts with a row committed
+// after the snapshot causes a serialization failure. Roll back and retry the whole transaction.
 func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.Context) error) error {
 	if err := w.Validate(); err != nil {
 		return err

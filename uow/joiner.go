@@ -10,6 +10,20 @@ import (
 // A Joiner must be safe for concurrent use.
 //
 // Packages wmsqluow and wmsqlv4 provide the Joiners for watermill-sql v3 and v4.
+//
+// After a handler's error, panic or failed statement, the library rolls back to a savepoint, and
+// retries in the same transaction until the ack deadline; see [BeforeDeadline]. A handler that runs
+// out of time runs again only after that deadline, in a new transaction. Failures are counted, and
+// messages are marked as dead, in separate transactions. If the drivers of the transport and the
+// unit of work differ, every delivery is nacked with [ErrWrongType].
+//
+// Messages from the inbox table, such as replays and accepted messages, are not joined. They run in
+// a new transaction at the subscriber's isolation level, or a stricter one. watermill-sql's
+// TxFromContext returns that transaction in the handler, but not in a middleware.
+//
+// If watermill-sql fails to write its offset, it redelivers the message, which is skipped if its
+// inbox row was committed. On PostgreSQL, it uses Repeatable Read, so updating a concurrently
+// changed row causes a serialization failure. If that is frequent, lower SubscribeBatchSize.
 type Joiner func(ctx context.Context) (Joined, bool)
 
 // Joined is a transaction that a transport owns and commits after the delivery is acked.
@@ -26,7 +40,8 @@ type Joined struct {
 	// After calling Abandon, the library acks the delivery, because a nack could redeliver the
 	// message in the rolled-back transaction. Set Abandon only if the transport records acks in
 	// that same transaction, as watermill-sql does. Recording the ack then fails, and the transport
-	// redelivers the message in a new transaction.
+	// redelivers the message in a new transaction. watermill-sql logs that failure and waits for its
+	// RetryInterval. Watermill's metrics count the delivery as acked.
 	//
 	// If Abandon is nil, a delivery whose transaction is unusable is nacked, and the transport may
 	// redeliver it in the same transaction.
@@ -52,7 +67,7 @@ const minMargin = time.Second
 //
 // The margin between the two deadlines is a tenth of the remaining time, and at least 1 second. The
 // result late is halfway through the margin. The caller must interrupt a handler that is still
-// running at that time.
+// running at that time. A deadline of 1 second or less leaves the handler no time.
 //
 // If ctx has no deadline, the returned context has none either, and late is the zero time.
 func BeforeDeadline(ctx context.Context) (work context.Context, cancel context.CancelFunc, late time.Time) {

@@ -12,6 +12,9 @@
 // The default database needs a driver named "sqlite", which the test must import:
 //
 //	import _ "modernc.org/sqlite"
+//
+// A service that already uses github.com/glebarez/go-sqlite can import that driver instead. Tests
+// on the default database can use t.Parallel.
 package routertest
 
 import (
@@ -38,10 +41,15 @@ import (
 // messages are published, and published and accepted messages are delivered.
 //
 // A method fails the test if the router cannot start, if a delivery takes longer than
-// [router.Config.CloseTimeout], or if the handlers keep producing messages. Call the methods from
-// the test's goroutine, and do not change the fields.
+// [router.Config.CloseTimeout], or if the handlers keep producing messages: a chain of 1,000
+// without a delay, or 10,000 deliveries in one call. A timeout prints the handlers' stacks. After
+// t.Fatal in a handler, the message is not redelivered immediately.
+//
+// Call the methods from the test's goroutine, and do not change the fields.
 type Harness struct {
-	// Router is the router under test. Add handlers and middlewares to it, but do not run it.
+	// Router is the router under test. Add handlers and middlewares to it, but do not call Run,
+	// RunHandlers or Close. Give cqrs processors Router.Router. The router starts at the first call
+	// of a Harness method, so call Advance(0) before checking Ready.
 	Router *router.Router
 	// Subscriber delivers each message of a topic to every handler of that topic. The router treats
 	// it as an unordered broker. It can be wrapped with [router.Configure].
@@ -51,6 +59,7 @@ type Harness struct {
 	Publisher message.Publisher
 
 	// DB is the temporary SQLite database. It is nil if the configuration supplies a database.
+	// A handler that writes on DB blocks, because its own transaction holds the only write lock.
 	DB *sql.DB
 	// Work is the router's unit of work.
 	Work *uow.UnitOfWork
@@ -88,6 +97,13 @@ type Harness struct {
 // is redelivered immediately, up to 25 deliveries in total, and then waits for Advance too.
 //
 // Deliver fails the test if topic has no handler.
+//
+// Handlers of one topic run in the order of their names. A batch handler gets batches of up to
+// MaxMessages, without the Wait; retries and accepted messages form batches of one. With
+// SubscriberConfig.Batch or [router.Parallel], messages still arrive one at a time.
+//
+// With Ordered on or Retry.Aside off, a failed message blocks later messages until Advance reaches
+// its retry. The messages of a paused consumer wait for the first call after Resume.
 func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 	h.t.Helper()
 	if len(messages) == 0 || slices.Contains(messages, nil) {
@@ -114,11 +130,16 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 // Advance(0) runs only the messages that are already due.
 //
 // Advance also sends every tick of [router.Config.Recurring] that it passes. For those schedules,
-// the clock starts at the time of [New].
+// the clock starts at the time of [New]. The ticks' message IDs differ between harnesses, which
+// lets tests reuse a database.
 //
 // Advance does not change [time.Now] or the database's clock. A due time counts as a delay from the
 // moment at which it was set: a message that is due at time.Now().Add(time.Hour) needs another hour
-// of Advance, regardless of earlier calls.
+// of Advance, regardless of earlier calls. If the test itself commits the message, the real time
+// until its next call of the harness shortens that delay.
+//
+// The outbox applies the delays of Watermill's delay package, and a handler receives the message
+// with a due time in the past. Publisher and Deliver do not delay messages.
 func (h *Harness) Advance(d time.Duration) error {
 	h.t.Helper()
 	if d < 0 {

@@ -36,6 +36,9 @@ import (
 //
 // New fails the test if the tables have unfinished messages, which the harness would consume.
 // Finished and dead messages of earlier tests are kept, and [Harness.Dead] omits them.
+//
+// As in production, the harness does not publish a topic that Forwarder.Topics excludes. If only
+// Routes has publishers, it publishes only the topics of the routes.
 func New(t testing.TB, config ...router.Config) *Harness {
 	t.Helper()
 	if len(config) > 1 {

@@ -1,7 +1,8 @@
 // Package entuow runs the queries of an ent client in the transaction of a unit of work. Start with
 // [Driver].
 //
-// It is a separate module so that only its users depend on ent.
+// It is a separate module so that only its users depend on ent. Use the same version for this
+// module and the library.
 package entuow
 
 import (
@@ -33,6 +34,17 @@ import (
 // Inside a unit of work, Client.Tx creates a savepoint. Its Rollback undoes the writes made since
 // the savepoint. Its Commit releases the savepoint, and the writes commit with the enclosing
 // transaction. The options of Client.BeginTx are ignored in that case.
+//
+// That Rollback also undoes writes that did not go through the client. Without Commit or Rollback,
+// the writes commit with the enclosing transaction. Outside a unit of work, Client.Tx starts a
+// plain ent transaction, in which the outbox cannot publish.
+//
+// Do not wrap a handler's *sql.Tx in ent's own driver instead: Client.Tx and UpdateOne panic with
+// it. On SQLite, create drv with entsql.OpenDB("sqlite3", db) and a db from modernc.org/sqlite, not
+// with entsql.Open.
+//
+// A variable set with sql.WithVar stays on the connection after the transaction, as it does in
+// ent's own transactions. To set a tenant, use SET LOCAL instead.
 func Driver(work *uow.UnitOfWork, drv *entsql.Driver) dialect.Driver {
 	if drv == nil {
 		drv = entsql.OpenDB("", nil)

@@ -37,6 +37,13 @@ import (
 //     maxAllowedPacket. An oversized statement then fails without breaking the connection.
 //   - A statement waits at most 5 seconds for a row lock, unless the connection string sets
 //     innodb_lock_wait_timeout.
+//
+// A []byte that is sent as text, even 42, behaves like a string: with a text column, the server
+// converts it to the column's character set and compares it by collation, which may ignore case.
+// Binary columns are not affected. Write CAST(? AS BINARY) to have it treated as bytes. With
+// interpolateParams=true, every []byte is sent as a binary string, which MySQL's JSON columns
+// reject, so pass a string or json.RawMessage. With false, your statements with arguments are
+// prepared.
 func Open(dsn string) (*sql.DB, error) {
 	found, err := sql.Open("mysql", dsn)
 	if err != nil && !strings.Contains(err.Error(), "unknown driver") {
@@ -81,7 +88,8 @@ func complete(dsn string) string {
 //
 // As with [Open], transactions default to Read Committed, and their statements fail after the
 // server has rolled them back. Connector does not change the driver's configuration, so set
-// InterpolateParams there yourself. A []byte argument that is valid JSON is sent as text.
+// InterpolateParams and innodb_lock_wait_timeout there yourself. A []byte argument that is valid
+// JSON is sent as text.
 func Connector(c driver.Connector) driver.Connector { return &connector{Connector: c} }
 
 // connector holds the state that the connections of a pool share.

@@ -21,6 +21,9 @@ import (
 // The subscriber redelivers a nacked message in the same transaction. If that transaction becomes
 // unusable, the library therefore rolls it back and acks the delivery. The subscriber then fails to
 // write its offset and redelivers the message in a new transaction.
+//
+// Create the subscriber with a *sql.DB or *sqlx.DB. Its AckDeadline cannot be disabled, because v3
+// rejects 0.
 func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, ok := wmsql.TxFromContext(ctx)
 	if !ok || tx == nil {

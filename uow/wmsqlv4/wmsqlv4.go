@@ -1,7 +1,8 @@
 // Package wmsqlv4 lets a handler join the transaction in which a watermill-sql/v4 subscriber reads
 // its messages. See [Joiner].
 //
-// It is a separate module so that only its users depend on watermill-sql/v4.
+// It is a separate module so that only its users depend on watermill-sql/v4. Use the same version
+// for this module and the library.
 package wmsqlv4
 
 import (
@@ -25,6 +26,10 @@ import (
 // The subscriber redelivers a nacked message in the same transaction. If that transaction becomes
 // unusable, the library therefore rolls it back and acks the delivery. The subscriber then fails to
 // record the ack and redelivers the message in a new transaction.
+//
+// An AckDeadline of 0 disables the deadline. With a deadline and native pgx, a handler that ignores
+// the cancellation of its context has its connection closed shortly before the deadline. It keeps
+// running, but its statements fail.
 func Joiner(ctx context.Context) (uow.Joined, bool) {
 	tx, _ := wmsql.TxFromContext(ctx)
 	switch tx := tx.(type) {
