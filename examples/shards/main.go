@@ -1,6 +1,6 @@
 // Shards is a billing service whose replicas consume from a RabbitMQ cluster and write to two
 // PostgreSQL shards. The broker routes each tenant's orders to the queue of its shard. See
-// docs/scaling.md.
+// README.md.
 //
 //	shards [-outage 15s]          run a demo on temporary servers, and stop one shard under load
 //	shards setup TENANT=SHARD...  create the tables, queues and bindings

@@ -24,7 +24,7 @@ func ordersQueue(shard string) string { return "orders_" + shard }
 var queueArguments = amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(1_000_000)}
 
 // setup is a deployment step. It creates each shard's tables and queue, and binds each tenant to the
-// queue of its shard. It removes no binding, so it cannot move a tenant; see docs/scaling.md.
+// queue of its shard. It removes no binding, so it cannot move a tenant; see README.md.
 func setup(ctx context.Context, brokerURL string, shards, tenants map[string]string) error {
 	for tenant, shard := range tenants {
 		if shards[shard] == "" {
