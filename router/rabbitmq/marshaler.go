@@ -22,8 +22,7 @@ import (
 // message-id property. If both are missing, the ID is empty. Outgoing messages carry the ID in that
 // header, and also in the property unless [MetadataMessageID] is set or the ID exceeds 255 bytes.
 //
-// Handlers can read the headers that the broker adds, such as x-death and x-delivery-count, but
-// Marshal omits them. Marshal returns [ErrInvalid] for:
+// Marshal returns [ErrInvalid] for:
 //   - a metadata key or property value above 255 bytes
 //   - more than 8,191 headers, besides the ID
 //   - headers above 124 KiB in total, counting 6 extra bytes for each; the publisher allows less if
