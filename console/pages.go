@@ -139,11 +139,10 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 
 // searched limits a search by idempotency key. If no deduplication record has the key, the search
 // scans at most this many dead messages and this many retrying messages, so it can miss a match.
+// The limit applies only without the indexes of migration 5, and not to the CLI's find.
 const searched = 10_000
 
-// find serves the search by message ID or idempotency key. Without the indexes of migration 5, a
-// search by an idempotency key that no deduplication record has reads at most 10,000 dead and
-// 10,000 retrying inbox messages. The CLI's find has no limit.
+// find serves the search by message ID or idempotency key.
 func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 	v := r.URL.Query()
 	l := inbox.Lookup{MessageID: v.Get("id"), IdempotencyKey: v.Get("key"), Tenant: v.Get("tenant"), Consumer: v.Get("consumer")}
