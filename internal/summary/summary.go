@@ -13,6 +13,13 @@ import (
 type Kind string
 
 // The kinds, in the order in which they are reported.
+//
+// Dead, Retrying and Paused need at least one such message or pause. The others mean:
+//   - NoLiveProcess: all heartbeats of a consumer, or of a router without consumers, have expired.
+//   - OldBacklog: a pending message has been due for over a minute.
+//   - PurgeLag: a row has outlived its retention and Retention.Every by over an hour.
+//   - Incomplete: a query failed, the pauses are unavailable, or a read limit may hide failures.
+//   - UnknownProcess: a consumer's process is unknown, or no heartbeats are available.
 const (
 	NoLiveProcess  Kind = "no_live_process"
 	Dead           Kind = "dead"
@@ -47,7 +54,7 @@ func (i Item) Where() string {
 }
 
 // Console is the handler that console.New returns. It gives the CLI the overview's summary without an
-// exported function in package console.
+// exported function in package console. The stats command uses no cached counts.
 type Console struct {
 	http.Handler
 	// Summary covers the outbox and the given consumers, or all consumers if there are none.
