@@ -64,6 +64,7 @@ func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
 	}
 	root.AddCommand(messages...)
 	root.AddCommand(setup...)
+	root.AddCommand(helpTopics()...)
 	root.SetUsageTemplate(usageTemplate(root))
 }
 

@@ -1,6 +1,6 @@
 // Command watermill-inbox administers the library's tables. It migrates and checks the schema,
 // shows, replays and discards messages, and forwards an outbox to RabbitMQ. See
-// docs/command-line.md.
+// docs/reference/cli.md.
 package main
 
 import (

@@ -18,7 +18,7 @@ import (
 
 // versionJSON is the output of version. Fields that the build did not record are omitted.
 type versionJSON struct {
-	Version  string `json:"version"`           // program version; (devel) if built in a checkout
+	Version  string `json:"version"`           // program version; (devel) if built without version control history
 	Library  string `json:"library,omitempty"` // version of the linked library
 	Commit   string `json:"commit,omitempty"`
 	Modified bool   `json:"modified,omitempty"` // built with uncommitted changes
@@ -33,6 +33,12 @@ type versionJSON struct {
 func versionCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Show the program version and the required schema version", Args: cli.NoArgs,
+		Long: `Show the versions of the program, the library and the required schema.
+
+The program and the library are separate Go modules. Installing a tagged version builds the program
+with the same version of the library. Installing @main or a commit builds it with the library's
+newest release instead, or with the head of main if there is no release. That combination may not
+compile. To build both from one commit, run "go install ./cmd/watermill-inbox" in a clone.`,
 		RunE: func(*cobra.Command, []string) error { return printVersion(app) },
 	}
 }

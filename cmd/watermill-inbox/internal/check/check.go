@@ -18,6 +18,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// checkJSON is the output of check.
+type checkJSON struct {
+	Findings []Finding `json:"findings"`
+	OK       bool      `json:"ok"`
+}
+
 // Finding is the result of one check.
 type Finding struct {
 	Check string `json:"check"`
@@ -42,12 +48,7 @@ const checkTimeout = 30 * time.Second
 func Command(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check the database setup and suggest fixes", Args: cli.NoArgs,
-		Long: `Check the connection, pooler mode, schema version, privileges and isolation level, and warn about
-risky settings. With --retry-horizon, also check that deduplication records are retained long
-enough. Each problem is reported with its cause and a remedy.
-
-Run this command with the same database role and address as the service. It does not change any
-messages. The exit code is 1 if a check fails; warnings do not affect it.`,
+		Long: help,
 		Example: cli.Examples(
 			"check --retention 7d --retry-horizon 2d", "Also check that deduplication records outlive redeliveries",
 			"check --handler billing=orders --handler mailing", "Find stored messages that neither handler would receive",
@@ -73,7 +74,7 @@ messages. The exit code is 1 if a check fails; warnings do not affect it.`,
 			healthy = healthy && f.OK
 			findings[i].Cause = app.Secrets.Redact(f.Cause)
 		}
-		result := map[string]any{"ok": healthy, "findings": findings}
+		result := checkJSON{Findings: findings, OK: healthy}
 		if err := app.Print(result, func(w io.Writer) { writeFindings(w, findings) }); err != nil {
 			return err
 		}

@@ -43,7 +43,13 @@ running message, and for a message that the broker will redeliver.`
 		applies = `The command applies to pending and scheduled messages. It is too late once a forwarder may have
 passed the message to the broker, which includes retrying and requeued messages.`
 	}
-	return "\n\n" + applies + "\n\nSelect the messages by number or with --id. The exit code is 1 if the command was too late for any\nmessage, or did not find it."
+	return "\n\n" + applies + `
+
+Select the messages either by number or with --id. A number that is also the ID of another message
+is rejected; use --id instead.
+
+The command changes each message in a separate transaction, and reports its state afterward. The
+exit code is 1 if the command was too late for any message, or did not find it.`
 }
 
 // cancelHint tells a user of discard how to remove a message that is not dead.
@@ -55,7 +61,7 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 	var s selection
 	cmd := &cobra.Command{
 		Use: "cancel [NUMBER...]", Short: "Cancel pending or scheduled messages",
-		Long: "Cancel messages, so that they are never delivered. This cannot be undone. The ID of a canceled\nmessage stays in use until its row is purged." + b.amendHelp(),
+		Long: "Cancel messages, so that they are never delivered. This cannot be undone. The ID of a canceled\nmessage stays in use until its row is purged. Canceling a canceled message succeeds." + b.amendHelp(),
 		Example: cli.Examples(
 			b.name+" cancel 17", "Cancel message number 17",
 			b.name+" cancel --"+b.noun+" "+b.example+" --id timeout-4711", "Cancel a message by its ID",

@@ -63,7 +63,8 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 		Use: "edit NUMBER", Short: short, Args: exactlyOneArg,
 		Long: short + ". The message ID does not change.\n\n" +
 			"If the old payload is a JSON object or array, the new payload must be valid JSON. A byte order mark is\n" +
-			"removed, and UTF-16 and UTF-32 are converted to UTF-8. Any other payload is stored byte for byte.\n\n" +
+			"removed, and UTF-16 and UTF-32 are converted to UTF-8. Any other payload is stored byte for byte.\n" +
+			"If the new payload is rejected, the exit code is 2.\n\n" +
 			"The original version is retained for at least 30 days. To see it, get its number from \"find ID\" and\n" +
 			"pass the number to \"" + box + " show\".",
 		Example: cli.Examples(
@@ -72,7 +73,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 		),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&file, "payload", "", "file that contains the new payload, or - for standard input")
+	flags.StringVar(&file, "payload", "", "file that contains the new payload, or - for standard input; at most 256 MiB")
 	flags.BoolVar(&force, "force", false, "store the new payload byte for byte, even if it replaces JSON and is not valid JSON")
 	flags.StringArrayVar(&set, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
 	flags.StringArrayVar(&without, "without", nil, "metadata key to remove (repeatable)")

@@ -19,12 +19,12 @@ import (
 // erasureJSON is the output of erase. A box is omitted if it was not selected, or not reached.
 type erasureJSON struct {
 	DryRun   bool        `json:"dry_run"`
-	Complete bool        `json:"complete"`
+	Complete bool        `json:"complete"` // false after an error
 	Inbox    *erasedJSON `json:"inbox,omitempty"`
 	Outbox   *erasedJSON `json:"outbox,omitempty"`
 
-	Unverified []erasure.Message `json:"unverified,omitempty"`
-	NotReached []string          `json:"not_reached"`
+	Unverified []erasure.Message `json:"unverified,omitempty"` // possible copies that were skipped
+	NotReached []string          `json:"not_reached"`          // other places that can still hold the data
 }
 
 type erasedJSON struct {
@@ -50,7 +50,12 @@ With only --topic, the inbox is not changed.
 and --topic is set. It does not find other messages that were stored without a tenant.
 
 Stop the producers of the messages first. It is safe to repeat the command. The result lists what it
-does not reach, such as the broker, logs and backups.`,
+does not reach, such as the broker, logs and backups.
+
+The command erases the inbox first, and includes matching messages that arrive while the prompt is
+open. After an error, it prints the counts so far and exits with code 1. Run it again to finish. It
+also exits with code 1 if --id matches no message. A tenant without data is not an error. Neither
+are possible copies that the command skips.`,
 		Example: cli.Examples(
 			"erase --tenant acme --dry-run", "Count the data of a tenant",
 			"erase --tenant acme", "Erase it",

@@ -17,19 +17,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// failuresJSON is the output of failures.
+type failuresJSON struct {
+	Groups []failureGroupJSON `json:"groups"`
+	More   bool               `json:"more"` // whether the read limit was reached
+}
+
 // failureGroupJSON is the JSON form of a group of failed messages.
 type failureGroupJSON struct {
-	Consumer string     `json:"consumer,omitempty"` // empty for outbox messages that the broker rejected
-	Topic    string     `json:"topic,omitempty"`
-	Error    string     `json:"error"` // the value for --group
-	Dead     int        `json:"dead"`
-	Failing  int        `json:"failing"`
-	First    *time.Time `json:"first_failed_at"`
-	Last     *time.Time `json:"last_failed_at"`
-	// The remaining fields describe the group's latest message.
-	MessageID string `json:"message_id"`
-	Seq       int64  `json:"seq,omitempty"`
-	LastError string `json:"last_error"`
+	Consumer  string     `json:"consumer,omitempty"` // empty for outbox messages that the broker rejected
+	Topic     string     `json:"topic,omitempty"`    // outbox only
+	Error     string     `json:"error"`              // the value for --group
+	Dead      int        `json:"dead"`
+	Failing   int        `json:"failing"`         // number of retrying messages
+	First     *time.Time `json:"first_failed_at"` // based on the due time for retrying outbox messages
+	Last      *time.Time `json:"last_failed_at"`  // based on the due time for retrying outbox messages
+	MessageID string     `json:"message_id"`      // of the group's latest message
+	Seq       int64      `json:"seq,omitempty"`   // of the latest message, unless that is a retrying inbox message
+	LastError string     `json:"last_error"`      // of the latest message
 }
 
 func FailuresCommand(app *cli.App) *cobra.Command {
@@ -89,7 +94,7 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 			MessageID: g.MessageID, Seq: g.Seq, LastError: g.LastError,
 		}
 	}
-	err := app.Print(map[string]any{"groups": list, "more": found.More()}, func(w io.Writer) {
+	err := app.Print(failuresJSON{Groups: list, More: found.More()}, func(w io.Writer) {
 		output.Row(w, "DEAD", "RETRYING", "WHERE", "FIRST SEEN", "LAST SEEN", "LAST MESSAGE ID", "ERROR")
 		for _, g := range found.Groups {
 			where, first, last := "inbox consumer "+g.Consumer, output.Time(g.First), output.Time(g.Last)

@@ -14,11 +14,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
+// findJSON is the output of find.
+type findJSON struct {
+	Findings []findingJSON `json:"findings"`
+}
+
 // findingJSON is the state of a message in one consumer or in the outbox.
 type findingJSON struct {
 	Sentence       string     `json:"sentence"`
 	State          string     `json:"state"`
-	StateName      string     `json:"state_name"`
+	StateName      string     `json:"state_name"`         // the state as text output names it
 	Consumer       string     `json:"consumer,omitempty"` // empty for the outbox
 	Topic          string     `json:"topic,omitempty"`
 	MessageID      string     `json:"message_id"`
@@ -63,7 +68,10 @@ that it is stored for. What to do depends on the state:
 
 A consumer also skips a message if it has a deduplication record of an earlier message with the same
 tenant and idempotency key. The skipped message leaves no record. Use --key and --tenant to find the
-earlier message.`,
+earlier message.
+
+The original version of an edited message gets an additional line. Erased messages are marked, as
+they are in "outbox list" and "show".`,
 		Example: cli.Examples(
 			"find 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1", "Show the state of a message",
 			"find --key order-4711 --tenant acme", "Find the first message with an idempotency key",
@@ -110,7 +118,7 @@ const invalidIDHint = `A message with an invalid ID or key is stored as dead, un
 // a lookup by idempotency key.
 func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 	list := convert(found, newFindingJSON)
-	err := app.Print(map[string]any{"findings": list}, func(w io.Writer) {
+	err := app.Print(findJSON{Findings: list}, func(w io.Writer) {
 		for _, f := range list {
 			f.Sentence = lineBreaks.Replace(f.Sentence)
 			if showIDs {

@@ -22,7 +22,10 @@ and pause consumers.
              replay or edit it
 
 Commands identify a message by its number, which "inbox list" and "find" show. A retrying message
-that the broker will redeliver is not stored in the database, so it has no number.`
+that the broker will redeliver is not stored in the database, so it has no number.
+
+A running service notices retry, give-up and replay through a notification or a poll, within about 5
+seconds by default. The messages of a paused consumer wait until it is resumed.`
 	cmd.Example = cli.Examples(
 		"inbox list --consumer billing", "List the dead messages of a consumer",
 		"inbox show 17 --payload", "Show message number 17 with its error and payload",
@@ -40,11 +43,11 @@ that the broker will redeliver is not stored in the database, so it has no numbe
 func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	var f inboxstore.DeadFilter
 	flags := cmd.Flags()
-	flags.StringVar(&f.Consumer, "consumer", "", "filter by consumer")
+	flags.StringVar(&f.Consumer, "consumer", "", "filter by consumer, with its service prefix, as in shop/billing")
 	flags.StringVar(&f.Topic, "topic", "", "filter by topic")
 	flags.StringVar(&f.Error, "error", "", "filter by a substring of the last error")
 	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
-	older := config.AgeFlag(flags, "older-than", 0, "select messages that died or last failed at least this long ago, such as 36h or 7d")
+	older := config.AgeFlag(flags, "older-than", 0, "select messages that died or last failed at least this long ago, such as 36h or 7d; never matches a pending message")
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
 		if f.Group == msgstate.GivenUp { // as "failures" displays it

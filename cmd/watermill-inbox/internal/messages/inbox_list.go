@@ -37,11 +37,15 @@ func inboxListCommand(app *cli.App) *cobra.Command {
   edited     the original versions of edited messages
 
 The lists from pending to edited have only messages that the inbox stores. They omit messages that
-are handled directly from a broker.
+are handled directly from a broker; use "find" or the console for those. These lists do not accept
+--group or --older-than. Each page of an unfinished state reads the numbers of the whole backlog.
+The processed list reads the table in order until the page is full, which is slow with a filter that
+rarely matches.
 
 Each message that the inbox stores has a number, which the other inbox commands take as an argument.
 If the broker will redeliver a message, the inbox stores only a record of its failure. Such messages
-are listed last, without a number or due time.
+are listed last, without a number or due time. They come from the 1,000 most recent failure records
+that match the filters. If they do not all fit on the last page, raise --limit or add filters.
 
 Two older values of --state overlap with retrying:
 
@@ -49,7 +53,9 @@ Two older values of --state overlap with retrying:
              - retrying messages that have a number
              - replayed messages that are unfinished
              - messages from a broker that were stored because of an ordering key or a pause
-  failing    the last recorded failure of each retrying message, most recent first, without numbers`,
+  failing    the last recorded failure of each retrying message, most recent first, without numbers
+
+--after cannot be used with --state failing.`,
 	}
 	filter := addInboxFilterFlags(cmd)
 	var state string
@@ -102,7 +108,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	for i, row := range rows {
 		list[i] = newDeadJSON(row, false, false)
 	}
-	err = app.Print(map[string]any{"messages": list}, func(w io.Writer) {
+	err = app.Print(newListJSON(list), func(w io.Writer) {
 		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
 		for i, row := range rows {
 			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), errorCell(msgstate.DisplayError(row.LastError)))
@@ -229,7 +235,7 @@ func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inbo
 	list := slices.Concat(
 		convert(rows, func(row inboxstore.WaitingRow) any { return newWaitingJSON(row, false, false) }),
 		convert(unstored, func(record inboxstore.Failing) any { return newFailingJSON(record) }))
-	err = app.Print(map[string]any{"messages": append([]any{}, list...)}, func(w io.Writer) { // [] instead of null
+	err = app.Print(newListJSON(append([]any{}, list...)), func(w io.Writer) { // [] instead of null
 		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DUE AT", "LAST ERROR")
 		for i, row := range rows {
 			m := newMessageJSON(row.Envelope, false, false)
@@ -254,7 +260,7 @@ func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	for i, row := range rows {
 		list[i] = newFailingJSON(row)
 	}
-	return app.Print(map[string]any{"messages": list}, func(w io.Writer) {
+	return app.Print(newListJSON(list), func(w io.Writer) {
 		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "LAST FAILED AT", "LAST ERROR")
 		for _, row := range rows {
 			output.Row(w, row.Consumer, row.Topic, row.MessageID, row.Attempts, output.Time(row.LastFailedAt), errorCell(row.LastError))

@@ -29,7 +29,7 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 	if err != nil {
 		return err
 	}
-	err = app.Print(map[string]any{"messages": convert(found, newFindingJSON)}, func(w io.Writer) {
+	err = app.Print(newListJSON(convert(found, newFindingJSON)), func(w io.Writer) {
 		timeHeading := cmp.Or(map[storedList]string{stateProcessed: "PROCESSED AT", stateCanceled: "CANCELED AT", stateEdited: "EDITED AT"}[l], "DUE AT")
 		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", timeHeading, "LAST ERROR")
 		for _, m := range found {

@@ -110,6 +110,9 @@ It does not apply to:
   - messages that the broker will redeliver
   - messages that were stored with Accept and have never failed
 
+A message that has never failed then shows the error "given up before any attempt failed". JSON
+error fields and --error use the stored text, "waits behind a failed message of its ordering key".
+
 To see which messages --all selects, run "inbox list --state waiting".`,
 		func(db *database.DB) operation {
 			return operation{

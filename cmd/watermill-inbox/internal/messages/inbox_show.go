@@ -23,7 +23,10 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 retrying message, run "inbox list".
 
 This command can also show the original version of an edited message. The original has its own
-number. To get that number, run "find ID".`,
+number. To get that number, run "find ID".
+
+It cannot show processed or canceled messages, or messages that were stored with Accept and have
+never failed. Use the console for those.` + rawHelp,
 	}
 	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -17,6 +17,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// listJSON is the output of list. The output of show is a single entry.
+//
+// Outbox entries are outbox objects. In "inbox show" and in the inbox lists dead, retrying, waiting
+// and failing, an entry's "state" names its object: dead, waiting, failing or edited. The other
+// inbox lists have finding objects.
+type listJSON[Entry any] struct {
+	Messages []Entry `json:"messages"`
+}
+
+func newListJSON[Entry any](entries []Entry) listJSON[Entry] { return listJSON[Entry]{entries} }
+
 // messageJSON holds the JSON fields that inbox and outbox rows share.
 type messageJSON struct {
 	Topic          string            `json:"topic"`
@@ -27,12 +38,12 @@ type messageJSON struct {
 	ContentType    string            `json:"content_type,omitempty"`
 	Source         string            `json:"source,omitempty"`
 	OccurredAt     *time.Time        `json:"occurred_at,omitempty"`
-	Metadata       map[string]string `json:"metadata,omitempty"`
+	Metadata       map[string]string `json:"metadata,omitempty"` // only in the output of show
 	// Payload is base64-encoded unless it is valid UTF-8.
 	Payload         *string `json:"payload,omitempty"`
 	PayloadEncoding string  `json:"payload_encoding,omitempty"` // "text" or "base64"
 	Erased          bool    `json:"erased,omitempty"`
-	// AttemptErrors is set only by the show commands.
+	// AttemptErrors lists the last failed attempts, newest first. Only show sets it.
 	AttemptErrors attemptsJSON `json:"attempt_errors,omitempty"`
 }
 

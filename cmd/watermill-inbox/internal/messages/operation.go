@@ -52,9 +52,9 @@ func isDelayed(s rowStatus) bool { return s.delayed }
 // has since redelivered the message and it is now running or processed.
 func hasDeadRow(s rowStatus) bool { return s.dead }
 
-// changedJSON reports how many messages a command selected (Asked) and how many it changed.
+// changedJSON is the output of retry, give-up, replay, edit, requeue, republish and discard.
 type changedJSON struct {
-	Asked   int `json:"asked"`
+	Asked   int `json:"asked"` // number of selected messages
 	Changed int `json:"changed"`
 }
 
@@ -301,7 +301,7 @@ func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
 
 // withFailedFlag adds --failed to a command that also applies to healthy messages, and returns cmd.
 func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVar(failed, "failed", false, "limit the selection to messages that have a failed attempt")
+	cmd.Flags().BoolVar(failed, "failed", false, "limit the selection to messages that have failed since they were stored, replayed or requeued")
 	return cmd
 }
 

@@ -63,7 +63,7 @@ type outboxJSON struct {
 	State string `json:"state"`
 	messageJSON
 	DueAt      *time.Time `json:"due_at,omitempty"`
-	Attempt    int        `json:"attempt"`
+	Attempt    int        `json:"attempt"` // number of claims
 	Rejections int        `json:"rejections"`
 	LastError  string     `json:"last_error,omitempty"`
 	Owner      string     `json:"owner,omitempty"`

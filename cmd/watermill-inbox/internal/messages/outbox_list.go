@@ -62,7 +62,10 @@ func outboxListCommand(app *cli.App) *cobra.Command {
   dead        messages that were rejected too often or cannot be decoded
   published   messages that the broker has accepted (alias: forwarded)
   canceled    messages that were canceled, or erased before they were published
-  edited      the original versions of edited messages`,
+  edited      the original versions of edited messages
+
+Without --state, all messages are listed. The canceled list reads the table in order until the page
+is full, which is slow if few messages match.`,
 	}
 	filter := addOutboxFilterFlags(cmd)
 	var state string
@@ -90,7 +93,7 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 				return err
 			}
 			list := convert(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, false, false) })
-			if err := app.Print(map[string]any{"messages": list}, func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
+			if err := app.Print(newListJSON(list), func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
 			}
 			if len(rows) == limit {

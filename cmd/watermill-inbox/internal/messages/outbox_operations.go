@@ -25,7 +25,7 @@ func outboxRetryCommand(app *cli.App) *cobra.Command {
 	failed := new(bool)
 	return withFailedFlag(failed, outboxOperationCommand(app, "retry [NUMBER...]", "Publish scheduled or retrying messages now",
 		`Make scheduled or retrying messages due now. A running forwarder publishes them. For dead messages,
-use "outbox requeue".
+use "outbox requeue". Each retry uses an attempt.
 
 Without --failed, filters and --all also select scheduled messages that have never failed. Publishing
 them early cannot be undone.`,

@@ -37,7 +37,11 @@ those that it has processed.
 Each message keeps its number and its position in its ordering key. Canceled and erased messages, and
 the original versions of edited messages, are never sent.
 
-Select the messages by number or with --since.`,
+The command changes 1,000 messages at a time. To keep newer messages from being published in
+between, pause the topic first.
+
+Select the messages by number or with --since. A second run also selects the messages that the first
+run has sent.`,
 		Example: cli.Examples(
 			"outbox republish --since 1h", "Send the messages of the last hour again",
 			"outbox republish 17", "Send message number 17 again",

@@ -17,6 +17,7 @@ import (
 func outboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
 	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show the details of an outbox message", Args: exactlyOneArg}
+	cmd.Long = cmd.Short + "." + rawHelp
 	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)

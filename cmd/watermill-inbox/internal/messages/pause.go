@@ -18,7 +18,7 @@ import (
 
 // pauseJSON is the JSON form of a pause.
 type pauseJSON struct {
-	Box    string     `json:"box"`
+	Box    string     `json:"box"` // inbox or outbox
 	Name   string     `json:"name"`
 	By     string     `json:"by,omitempty"`
 	Reason string     `json:"reason,omitempty"`
@@ -28,7 +28,7 @@ type pauseJSON struct {
 // pauseResultJSON is the output of pause and resume.
 type pauseResultJSON struct {
 	Name    string `json:"name"`
-	Changed int    `json:"changed"`
+	Changed int    `json:"changed"` // 0 or 1
 	// Unknown reports that the database has no message for the paused name.
 	Unknown     bool        `json:"unknown,omitempty"`
 	Suggestions []string    `json:"suggestions,omitempty"`
@@ -37,6 +37,12 @@ type pauseResultJSON struct {
 
 const pauseScopeNote = `Replicas of earlier releases, and replicas without privileges on the tables of migration 3, ignore
 pauses. To check a role, run "watermill-inbox check" with it.`
+
+const pauseNameHelp = `
+
+If the database has no message for the name, the command warns and suggests similar names. It still
+stores the pause and exits with code 0, because a new or idle consumer or topic has no messages
+either. Pausing a paused name changes nothing, and exits with code 0.`
 
 func pauseCommand(app *cli.App, b messageBox) *cobra.Command {
 	long := `Stop a consumer's handlers on every replica within 5 seconds, until "inbox resume". Running handlers
@@ -50,7 +56,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 	}
 	cmd := &cobra.Command{
 		Use: "pause " + strings.ToUpper(b.noun), Short: "Pause a " + b.noun + " on every replica", Args: b.oneName, Example: cli.Examples(examples...),
-		Long: long + "\n\nThe pause survives restarts. \"stats\" lists all pauses.\n\n" + pauseScopeNote,
+		Long: long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp + "\n\n" + pauseScopeNote,
 	}
 	reason := cmd.Flags().String("reason", "", "reason to store with the pause")
 	by := cmd.Flags().String("by", "", "name to store with the pause (default: the current user)")

@@ -19,6 +19,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// purgeJSON is the output of purge.
+type purgeJSON struct {
+	Deleted int64 `json:"deleted"`
+}
+
 // purgeKind is a category of rows to purge, such as dead messages, with its minimum-age flag.
 type purgeKind struct {
 	flag, noun string
@@ -106,5 +111,5 @@ func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge
 			return fmt.Errorf("purge stopped after deleting %s: %w", pluralize(int(total), "rows"), err)
 		}
 	}
-	return app.Print(map[string]int64{"deleted": total}, func(w io.Writer) { output.Row(w, pluralize(int(total), "rows")+" deleted") })
+	return app.Print(purgeJSON{Deleted: total}, func(w io.Writer) { output.Row(w, pluralize(int(total), "rows")+" deleted") })
 }

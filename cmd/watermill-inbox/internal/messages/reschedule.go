@@ -24,7 +24,7 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 	}
 	s.addFlags(cmd, b)
 	at := cmd.Flags().String("at", "", "new due time in RFC 3339 format, with a time zone, such as 2030-03-02T10:00:00Z")
-	in := config.AgeFlag(cmd.Flags(), "in", 0, "new due time as a delay from now, such as 90m or 7d; 0 means now")
+	in := config.AgeFlag(cmd.Flags(), "in", 0, "new due time as a delay from the database's time before the prompt, such as 90m or 7d; 0 means now")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("at") == cmd.Flags().Changed("in") {
 			return cli.Usagef("specify either --at or --in; see %s --help", cmd.CommandPath())

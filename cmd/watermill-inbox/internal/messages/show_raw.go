@@ -124,3 +124,9 @@ func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq i
 	}
 	return row.Envelope.Message.Payload, nil
 }
+
+const rawHelp = `
+
+--output overwrites an existing file. On Unix, only you can read a new file. --raw adds no final
+newline, and does not write binary data or control characters to a terminal. For an erased message,
+both write nothing and exit with code 1.`

@@ -18,13 +18,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// statsJSON is the output of stats. A count that reaches CountedUpTo is a lower bound.
+// statsJSON is the output of stats.
 type statsJSON struct {
-	Summary     []summary.Item   `json:"summary"`
+	Summary     []summary.Item   `json:"summary"` // empty if nothing needs attention; limited by --consumer
 	Outbox      outboxStatsJSON  `json:"outbox"`
-	Inbox       []inboxStatsJSON `json:"inbox"` // the requested consumers, or all with stored messages
-	CountedUpTo int              `json:"counted_up_to"`
-	Pauses      []pauseJSON      `json:"pauses,omitempty"`
+	Inbox       []inboxStatsJSON `json:"inbox"`            // the requested consumers, or all with stored messages
+	CountedUpTo int              `json:"counted_up_to"`    // 10,000; a count that reaches it is a lower bound
+	Pauses      []pauseJSON      `json:"pauses,omitempty"` // --consumer limits those of the inbox
 }
 
 type outboxStatsJSON struct {
@@ -39,7 +39,7 @@ type inboxStatsJSON struct {
 	Accepted int64  `json:"accepted"`
 	Leased   int64  `json:"leased"`
 	Dead     int64  `json:"dead"`
-	Waiting  int64  `json:"waiting"` // failed, with a retry scheduled
+	Waiting  int64  `json:"waiting"` // the column RETRYING+BLOCKED
 }
 
 func StatsCommand(app *cli.App) *cobra.Command {
@@ -62,9 +62,9 @@ The headings are as follows. States that are joined with + are counted together.
   DEAD             has failed permanently or exhausted its attempts; see "failures"
   OLDEST AGE       how long the oldest unclaimed outbox message has been due
 
-A message from a broker is stored in the inbox when it fails or is blocked. It then counts as
-RETRYING+BLOCKED whenever it is neither dead nor processed. This includes the time after a replay
-and while a retry is running.
+A message from a broker is stored in the inbox when it fails, is blocked or arrives during a pause.
+It then counts as RETRYING+BLOCKED whenever it is neither dead nor processed. This includes the time
+after a replay and while a retry is running.
 
 A message that the service stored with Accept counts as PENDING while it is blocked.
 

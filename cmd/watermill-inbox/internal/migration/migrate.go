@@ -35,7 +35,8 @@ It is safe to run this command repeatedly or concurrently. A missing SQLite file
 schema named by --schema must already exist.
 
 If the role may not create tables, the command stops before migration 3, 4, 6 or 7 with a warning, because
-services can run without the later migrations.`,
+services can run without the later migrations. The exit code is then 0, and the owner of the tables
+must apply them. The exit code is 1 if the resulting schema is incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			db, err := database.Open(app, true)
 			if err != nil {

@@ -14,6 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
+// printJSON is the output of migrate print.
+type printJSON struct {
+	Dialect string `json:"dialect"`
+	SQL     string `json:"sql"`
+	Version int    `json:"version"`
+}
+
 func printCommand(app *cli.App) *cobra.Command {
 	var name string
 	var after int
@@ -32,7 +39,7 @@ This command does not connect to a database. It takes the SQL dialect from --dia
 				return cli.Usagef("%w", err)
 			}
 			text = migrationsAfter(text, after)
-			return app.Print(map[string]any{"dialect": d.Name, "version": dialect.SchemaVersion, "sql": text},
+			return app.Print(printJSON{Dialect: d.Name, Version: dialect.SchemaVersion, SQL: text},
 				func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
 	}

@@ -18,10 +18,10 @@ import (
 // schemaJSON is the output of migrate up, down and status.
 type schemaJSON struct {
 	Dialect string `json:"dialect"`
-	Version *int   `json:"version"` // null if the tables do not exist
-	Wanted  int    `json:"wanted"`
-	Current bool   `json:"current"` // whether the schema is compatible with this release
-	Fault   string `json:"fault,omitempty"`
+	Version *int   `json:"version"`         // null if the tables do not exist
+	Wanted  int    `json:"wanted"`          // the minimum schema version
+	Current bool   `json:"current"`         // whether the schema is compatible with this release
+	Fault   string `json:"fault,omitempty"` // why the schema is not compatible
 	// Migration is the latest applied migration. It is omitted if another tool created the tables
 	// or the role cannot read the history.
 	Migration int64 `json:"migration,omitempty"`

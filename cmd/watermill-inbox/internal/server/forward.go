@@ -47,11 +47,35 @@ Use this command for producers that only insert outbox rows. A service that uses
 router already runs a forwarder if its Config.Publisher is set. Any number of forwarders can share
 an outbox.
 
-The exchanges and queues must already exist; the forwarder does not declare them.
+The exchanges and queues must already exist; the forwarder does not declare them. A message that is
+not routed to any queue counts as rejected, unless --allow-unroutable is set.
 
 A flag can also be set through the environment variable shown in brackets. Setting a number or a
 duration to 0 selects its default. The exceptions are --keep-forwarded and --keep-dead, where 0
-retains messages indefinitely.`,
+retains messages indefinitely.
+
+--topics and --except-topics can be combined and repeated. They do not limit the purge, which
+deletes the old messages of all topics about every five minutes.
+
+The CA, certificate and key files require an amqps:// URL. You can rotate them and the credentials
+file without a restart. If a file is missing or invalid at startup, the exit code is 2. If that
+happens later, the forwarder retries as it does during a broker outage.
+
+At shutdown, the forwarder waits for publishes in progress, and releases its other messages. The
+exit code is 1 if it cannot record that in the database. After SIGKILL, its messages stay claimed
+until their lease expires, and a message that was being published may be published twice.
+
+Logs are written to standard error as JSON. The endpoints of --listen have no TLS or authentication,
+so expose them only to your process supervisor and Prometheus:
+
+  - /healthz returns 200 while the process is running.
+  - /readyz returns 200 if the database and RabbitMQ are reachable and RabbitMQ has not blocked the
+    connection, and 503 otherwise.
+  - /metrics has the watermill_inbox.outbox.* metrics in Prometheus format.`,
+		Example: cli.Examples(
+			"forward --exchange events --listen :9464", "Publish to an exchange, and serve health checks and metrics",
+			"forward --amqp-url amqps://rabbit-1,rabbit-2/shop --amqp-credentials-file /run/secrets/rabbitmq", "Connect to a cluster",
+		),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			addBrokerSecrets(app, c.URL)
 			if c.Topics, err = topicFilter(app, cmd.Flags()); err != nil {

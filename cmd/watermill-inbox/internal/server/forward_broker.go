@@ -21,7 +21,7 @@ import (
 type brokerFiles struct{ credentials, ca, cert, key string }
 
 func (b *brokerFiles) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&b.credentials, "amqp-credentials-file", "", "file that contains user:password, read for each connection (default: the credentials in the URL)")
+	f.StringVar(&b.credentials, "amqp-credentials-file", "", "file that contains user:password on one line without percent-encoding, read for each connection (default: the credentials in the URL)")
 	f.StringVar(&b.ca, "amqp-ca-file", "", "PEM file of the CA certificates that verify RabbitMQ, read for each connection (default: the system's)")
 	f.StringVar(&b.cert, "amqp-cert-file", "", "PEM file of the TLS client certificate, read for each connection")
 	f.StringVar(&b.key, "amqp-key-file", "", "PEM file of the client certificate's private key, read for each connection")

@@ -3,6 +3,7 @@ package server
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
 var (
+	// The field "address" is its URL.
 	logConsoleListening = logline.Info{
 		Event:   "cli_console_listening",
 		Message: "Console is listening",
@@ -20,6 +21,7 @@ var (
 		Event:   "cli_forwarder_stopped",
 		Message: "Forwarder stopped",
 	}
+	// The field "address" is its listen address.
 	logEndpointsListening = logline.Info{
 		Event:   "cli_health_server_listening",
 		Message: "Health and metrics server is listening",
