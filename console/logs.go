@@ -2,7 +2,7 @@ package console
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// Do not change the Message texts. docs/operations/metrics.md documents them, and users match on
+// Do not change the Message texts. docs/reference/log-events.md documents them, and users match on
 // them.
 var (
 	logChanged = logline.Info{

@@ -2,7 +2,7 @@ package inboxstore
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// Message prefixes that docs/operations/metrics.md lists cannot change.
+// Message prefixes that docs/reference/log-events.md lists cannot change.
 var (
 	logWebhookAcceptFailed = logline.Error{
 		Event:   "webhook_accept_failed",
@@ -26,6 +26,9 @@ var (
 		Message: "Inbox subscription ended before everything was written back",
 		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages can be delivered again once their leases expire.",
 	}
+	// Retries and replays need a handler for that topic on the subscriber from inboxstore.NewSubscriber.
+	//
+	// Strict: No effect, because failing a delivery would not make it safer.
 	logRetryTopicNotSubscribed = logline.Risk{
 		Event:   "inbox_retry_topic_not_subscribed",
 		Message: "WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic",

@@ -5,7 +5,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
-// The message prefixes listed in docs/operations/metrics.md are a stable interface and cannot
+// The message prefixes listed in docs/reference/log-events.md are a stable interface and cannot
 // change. Detail restates them where they are unclear.
 
 // Handler failures and retries.
@@ -15,6 +15,8 @@ var (
 		Message: "A try of the handler failed; its work is rolled back",
 		Detail:  "One run of the handler failed. If the error and Retry.Tries allow, the handler runs again in the same delivery after a short delay. Remote calls and other writes outside the message's transaction, as in leased mode, are not rolled back.",
 	}
+	// Use this event to count failed deliveries. Watermill logs "Handler returned error" as well, but
+	// only if the delivery is nacked.
 	logHandlerFailed = logline.Error{
 		Event:   "handler_failed",
 		Message: "Handler failed; its work is rolled back",
@@ -49,6 +51,7 @@ var (
 		Detail:  "The lookup for earlier messages with the same ordering key failed. The message stays unacked while the lookup is retried.",
 		Remedy:  "Check the database.",
 	}
+	// Strict: No effect, because failing a delivery would not make it safer.
 	logRetryQueueUnsupported = logline.Risk{
 		Event:   "chain_retry_queue_unsupported",
 		Message: "WARNING: the inbox store cannot store failed messages",
@@ -112,6 +115,8 @@ var (
 
 // Transactions and outages.
 var (
+	// Also logged if the message's inbox row could not be inserted. Each handler logs this at most every
+	// 10 seconds.
 	logDatabaseUnavailable = logline.Error{
 		Event:   "database_unavailable",
 		Message: "Database is away, the delivery is held and tried again",
@@ -124,6 +129,7 @@ var (
 		Detail:  "The message stays unacked and is retried until the tables exist.",
 		Remedy:  "Run the migrations. With SQLite, use a file: an in-memory database is separate for each connection.",
 	}
+	// A deadlock is one possible cause.
 	logTransactionConflict = logline.Info{
 		Event:   "transaction_conflict",
 		Message: "The transaction met another one and is tried again",
@@ -141,6 +147,7 @@ var (
 		Detail:  "The inbox row is committed, so redeliveries are skipped and the rest of the handler will never run for this message.",
 		Remedy:  "Complete the remaining work manually, and remove the commit from the handler.",
 	}
+	// A deadlock is one possible cause.
 	logJoinedRolledBack = logline.Info{
 		Event:   "joined_transaction_rolled_back",
 		Message: "WARNING: unusable joined transaction was rolled back",
@@ -204,6 +211,10 @@ var (
 		Detail:  "The shared transaction was rolled back, and each message is retried in a separate transaction. Sharing is suspended for up to a minute, which lowers throughput.",
 		Remedy:  "If this repeats, fix the error in the cause field.",
 	}
+	// The field "cause" has the reason.
+	//
+	// If one of the single calls fails, check its message. If all succeed, the error was temporary or
+	// occurs only with several messages.
 	logBatchRolledBack = logline.Info{
 		Event:   "batch_rolled_back",
 		Message: "Batch is rolled back and its messages are handled one by one",
@@ -236,12 +247,16 @@ var (
 		Detail:  "The message is dead and the hook is recorded, so the rest of the hook will never run for this message.",
 		Remedy:  "Complete the remaining work manually, and remove the commit from the OnDead hook.",
 	}
+	// Logged only for handlers with a dead hook.
 	logDeadSwallowed = logline.Error{
 		Event:   "message_dead_error_swallowed",
 		Message: "Failed message was acked and is dead",
 		Detail:  "The handler of a stored message failed, and a middleware acked the message, for example after publishing it to a dead-letter topic. The message is stored as a dead letter.",
 		Remedy:  "Fix the cause, then replay the message.",
 	}
+	// The fields "reason" and "remedy" give the cause and the fix.
+	//
+	// Strict: No effect, because failing a delivery would not make it safer.
 	logDeadHookSkipped = logline.Risk{
 		Event:   "chain_dead_hook_skipped",
 		Message: "WARNING: OnDead may not run in this chain",
@@ -249,6 +264,7 @@ var (
 	}
 )
 
+// Strict: The delivery fails. The message is retried, and then becomes a dead letter.
 var logIsolationIgnored = logline.Risk{
 	Event:   "isolation_level_ignored",
 	Message: "WARNING: nested transaction gets a weaker isolation level",
@@ -258,12 +274,15 @@ var logIsolationIgnored = logline.Risk{
 
 // Stalled handler transactions.
 var (
+	// Logged when a pool of two or more connections has been full for 10 seconds with callers waiting,
+	// and no handler transaction has begun or ended.
 	logPoolExhausted = logline.Error{
 		Event:   "connection_pool_exhausted",
 		Message: "Connection pool is exhausted and handlers are stalled",
 		Detail:  "Handler transactions hold connections while other callers wait for one. If a handler queries the pool directly, it is among those callers, and the pool is deadlocked.",
 		Remedy:  "Run the handlers' queries on the transaction from uow.Tx. Otherwise raise the pool size, and set SpareConnections to a positive number that covers their direct queries. Use leased mode for slow handlers.",
 	}
+	// The handlers are slow, blocked or deadlocked.
 	logHandlersStalled = logline.Info{
 		Event:   "handler_transactions_stalled",
 		Message: "WARNING: handler transactions are making no progress",
@@ -272,12 +291,14 @@ var (
 	}
 )
 
+// The field "cause" has the reason.
 var logSharedOutputSeparate = logline.Info{
 	Event:   "shared_transaction_output_separate",
 	Message: "Returned messages are inserted per handler call",
 	Detail:  "The messages that the handlers of a shared transaction returned could not be inserted together. The transaction is retried, and for one minute each handler call inserts its own messages.",
 }
 
+// Strict: The unhandled message becomes a dead letter.
 var logIDReused = logline.Risk{
 	Event:   "message_id_reused",
 	Message: "WARNING: one message ID has different payloads",

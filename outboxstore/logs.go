@@ -8,21 +8,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
-// The message prefixes listed in docs/operations/metrics.md cannot change.
+// The message prefixes listed in docs/reference/log-events.md cannot change.
 
 // Lines about the broker. Only an outbox forwarder logs them.
 var (
+	// Outbox only.
 	logBrokerUnavailable = logline.Error{
 		Event:   "outbox_broker_unavailable",
 		Message: "The broker takes no outbox messages",
 		Detail:  "The publisher reported an outage, or 10 consecutive publish attempts failed with unclassified errors. Publishing is paused and is retried with backoff. No rejections are counted.",
 		Remedy:  "Check the broker.",
 	}
+	// Outbox only.
 	logBrokerRecovered = logline.Info{
 		Event:   "outbox_broker_recovered",
 		Message: "The broker takes outbox messages again",
 		Detail:  "The broker is available again, and publishing has resumed.",
 	}
+	// Outbox only.
 	logClassifyPanicked = logline.Error{
 		Event:   "outbox_classify_panicked",
 		Message: "Outbox error classifier panicked",
@@ -34,6 +37,7 @@ var (
 // Log lines that the outbox and the inbox's queues share. [Forwarder.logError] and
 // [Forwarder.logInfo] replace the prefix "Outbox" with "Inbox" when they log for an inbox queue.
 var (
+	// Outbox only.
 	logTopicBusy = logline.Error{
 		Event:   "outbox_topic_busy",
 		Message: "Outbox messages of this topic wait",
@@ -58,6 +62,7 @@ var (
 		Detail:  "The row's metadata is not a JSON object with string values.",
 		Remedy:  "Fix the program that wrote the row.",
 	}
+	// Outbox only.
 	logFailureUnclassified = logline.Error{
 		Event:   "outbox_failure_unclassified",
 		Message: "Outbox message failed, nothing else was there to publish",
@@ -124,16 +129,21 @@ var (
 )
 
 var (
+	// Outbox only.
 	logTopicPaused = logline.Info{
 		Event:   "outbox_topic_paused",
 		Message: "Outbox topic is paused",
 		Detail:  "The topic's messages stay in the outbox until it is resumed.",
 	}
+	// Outbox only.
 	logTopicResumed = logline.Info{
 		Event:   "outbox_topic_resumed",
 		Message: "Outbox topic is resumed",
 		Detail:  "The topic's messages are published again, unless another pause matches it.",
 	}
+	// Outbox only.
+	//
+	// Strict: No effect, because failing a delivery would not make it safer.
 	logPausesUnreadable = logline.Risk{
 		Event:   "outbox_pauses_unreadable",
 		Message: "WARNING: forwarder cannot read the paused topics",
@@ -142,6 +152,9 @@ var (
 	}
 )
 
+// Logged at most once a minute.
+//
+// Outbox only.
 var logFilterIgnored = logline.Info{
 	Event:   "outbox_filter_ignored",
 	Message: "WARNING: outbox source ignores the topic filter",
@@ -149,8 +162,13 @@ var logFilterIgnored = logline.Info{
 	Remedy:  "If the Source wraps a store, pass the context of Claim to that store. Otherwise use a separate outbox for each publisher.",
 }
 
-// variant returns the event and message of an outbox log line as s logs them. For an inbox queue,
-// the prefixes "outbox" and "Outbox" become "inbox" and "Inbox".
+// variant returns the event and message of an outbox log line as s logs them.
+//
+// # Deliveries from the inbox table
+//
+// The events of outboxstore are also logged for messages stored with Accept, delayed retries and
+// replays. The text then starts with "Inbox" instead of "Outbox", and the event with "inbox", as in
+// inbox_claim_failed. The exceptions are marked "Outbox only".
 func (s subject) variant(event, message string) (string, string) {
 	return strings.ToLower(s.noun) + strings.TrimPrefix(event, "outbox"), s.noun + strings.TrimPrefix(message, "Outbox")
 }

@@ -5,11 +5,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
-// Users match log messages by the prefixes listed in docs/operations/metrics.md, so do not change
+// Users match log messages by the prefixes listed in docs/reference/log-events.md, so do not change
 // those prefixes.
 
 // Log lines about a handler's settings. Most are logged when the handler subscribes.
 var (
+	// Shows how the handler runs.
 	logHandlerPlan = logline.Info{
 		Event:   "handler_plan",
 		Message: "Handler plan",
@@ -56,6 +57,8 @@ var (
 		Detail:  "Failed messages are redelivered without backoff.",
 		Remedy:  "Set Retry.Pauses to a backoff schedule, or to an empty slice to keep this behavior without the warning.",
 	}
+	// Strict: Startup fails. If this is found at run time, a failed message stays unacked during its
+	// backoff, instead of being overtaken.
 	logOrderingUnknown = logline.Risk{
 		Event:   "ordering_unknown",
 		Message: "WARNING: failed messages lose their order",
@@ -98,6 +101,8 @@ var (
 		Detail:  "SubscriberConfig.Batch lets several messages share a transaction, which requires the inbox. This handler has none, so each message gets a separate transaction.",
 		Remedy:  "Set Config.Inbox and turn EnableInbox on, or set Batch to 1.",
 	}
+	// The size is SubscriberConfig.Batch or BatchConfig.MaxMessages. Follow the field "remedy", which
+	// usually advises more concurrency.
 	logFewInFlight = logline.Info{
 		Event:   "in_flight_below_batch_size",
 		Message: "WARNING: fewer messages are in flight than are to share a transaction",
@@ -121,6 +126,7 @@ var (
 		Detail:  "The messages that this handler returns are inserted into the outbox, but this router does not publish them.",
 		Remedy:  "Set Config.Publisher. If another process runs the forwarder, add this event to Config.AcceptWarnings.",
 	}
+	// The handler, such as a cqrs handler, was added through the embedded Watermill router.
 	logHandlerHidden = logline.Risk{
 		Event:   "handler_hidden_by_watermill",
 		Message: "WARNING: this version of Watermill hides a handler",
@@ -160,11 +166,13 @@ var (
 		Message: "WARNING: a database setting can disrupt delivery",
 		Detail:  "A MySQL setting can reject writes, reorder messages or repeat leased handlers. No messages are lost. The cause field describes the setting, and the remedy field the fix.",
 	}
+	// The indexes are those of migration 5.
 	logIndexesMissing = logline.Info{
 		Event:   "indexes_missing",
 		Message: "WARNING: indexes are missing",
 		Detail:  "Some statements slow down as the tables grow. Run watermill-inbox migrate up, or call migrate.BuildIndexes.",
 	}
+	// Call SetMaxIdleConns with the value of SetMaxOpenConns.
 	logPoolChurn = logline.Info{
 		Event:   "connection_pool_churn",
 		Message: "WARNING: the database's pool closes connections that the next transactions need",
@@ -193,6 +201,7 @@ var (
 		Remedy: "Unless another process handles them, add a handler with the inbox enabled. " +
 			"Set the handler's SubscriberConfig.Consumer to that consumer. If the topic field is not empty, subscribe the handler to that topic.",
 	}
+	// This router does not run the consumer of these messages.
 	logBacklogOtherService = logline.Info{
 		Event:   "backlog_of_other_service",
 		Message: "The inbox has messages of another service",
@@ -202,12 +211,15 @@ var (
 
 // Lines about the end of a subscription or of the router.
 var (
+	// The liveness check fails.
 	logSubscriptionEnded = logline.Error{
 		Event:   "subscription_ended",
 		Message: "Subscription has ended by itself",
 		Detail:  "The subscription ended unexpectedly, so its handler receives no more messages.",
 		Remedy:  "Check the subscriber's log lines, then restart the process.",
 	}
+	// The field "messages" is the number of interrupted messages, and "message_uuid" lists up to five of
+	// their IDs.
 	logHandlerInterrupted = logline.Error{
 		Event:   "handler_interrupted_at_close_timeout",
 		Message: "Handler is interrupted at the close timeout",
@@ -224,11 +236,13 @@ var (
 
 // These lines have the same messages as those of Watermill's router.
 var (
+	// Run does not return this error.
 	logSubscriberCloseFailed = logline.Error{
 		Event:   "subscriber_close_failed",
 		Message: "Failed to close subscriber",
 		Detail:  "The shutdown continues. This is harmless if the subscriber shares a client that is already closed.",
 	}
+	// The publisher is the one that was passed to AddHandler. Run does not return this error.
 	logPublisherCloseFailed = logline.Error{
 		Event:   "publisher_close_failed",
 		Message: "Failed to close publisher",
@@ -238,6 +252,7 @@ var (
 
 // Log lines about code that behaves differently than on Watermill's router. Warnings are logged once per handler.
 var (
+	// Strict: The delivery fails. The message is retried, and then becomes a dead letter.
 	logErrorSwallowed = logline.Risk{
 		Event:   "handler_error_swallowed",
 		Message: "WARNING: a middleware swallowed a handler's error",
@@ -250,6 +265,7 @@ var (
 		Detail:  "The outbox stores the messages that this handler returns, so the listed middlewares cannot read, change or remove them.",
 		Remedy:  "If a middleware uses the returned messages, wrap the handler function with it instead of calling AddMiddleware. If none does, add this event to Config.AcceptWarnings.",
 	}
+	// Strict: The delivery fails. The message is retried, and then becomes a dead letter.
 	logRepublished = logline.Risk{
 		Event:   "message_republished",
 		Message: "WARNING: a handler republishes a message's ID",
@@ -275,6 +291,7 @@ var (
 	}
 )
 
+// The fields "reason" and "remedy" give the cause and the fix.
 var logDeadHookSkipped = logline.Risk{
 	Event:   "dead_hook_skipped",
 	Message: "WARNING: OnDead may not run for this handler",
@@ -283,21 +300,27 @@ var logDeadHookSkipped = logline.Risk{
 
 // Lines that Router.Ready logs when its result changes.
 var (
+	// A readiness check passed for the first time, or after a failure.
 	logReady = logline.Info{
 		Event:   "router_ready",
 		Message: "Router is ready",
 	}
+	// The field "cause" has the reason.
+	//
+	// The line is repeated only if a different check fails.
 	logNotReady = logline.Info{
 		Event:   "router_not_ready",
 		Message: "WARNING: the router is not ready",
 		Detail:  "The readiness check fails until the cause is fixed.",
 	}
+	// A readiness check found that shutdown has begun.
 	logNotReadyAtShutdown = logline.Info{
 		Event:   "router_not_ready_at_shutdown",
 		Message: "Router is not ready because of shutdown",
 	}
 )
 
+// Strict: Deliveries from the broker fail, and are retried from the inbox.
 var logOrderingKeyChanged = logline.Risk{
 	Event:   "ordering_key_changed",
 	Message: "WARNING: ordering key changed after delivery",
@@ -322,6 +345,7 @@ var (
 		Detail:  "A consumer takes over that pause only at its first startup under the new name. From then on, each name is paused and resumed separately.",
 		Remedy:  "Resume the former name when no process uses it any more.",
 	}
+	// Apply migration 3 and grant the privileges on its tables.
 	logPausesUnavailable = logline.Risk{
 		Event:   "consumer_pauses_unavailable",
 		Message: "WARNING: consumers cannot be paused",
@@ -359,6 +383,7 @@ var (
 )
 
 var (
+	// Strict: Run returns the listed warnings as an error instead.
 	logStartupWarnings = logline.Risk{
 		Event:   "startup_warnings",
 		Message: "WARNING: the router started with an unsafe setup",
@@ -380,12 +405,15 @@ var (
 )
 
 var (
+	// Strict: The handler stops, and the message stays in the broker.
 	logJoinerMissing = logline.Risk{
 		Event:   "joiner_missing",
 		Message: "WARNING: handler uses watermill-sql's transaction without Joiner",
 		Detail:  "The router interrupted the handler before its first write, and now runs it in that transaction. This repeats after each startup, as do the handler's earlier calls to other services.",
 		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3.",
 	}
+	// Strict: Startup fails. If this is found at run time, the handler stops, and the message stays in
+	// the broker.
 	logSQLWrapped = logline.Risk{
 		Event:   "watermill_sql_wrapped",
 		Message: "WARNING: a wrapped watermill-sql subscriber has no Joiner",

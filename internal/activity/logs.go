@@ -2,6 +2,7 @@ package activity
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
+// The counts are those of the console's overview.
 var logNotRecorded = logline.Info{
 	Event:   "activity_not_recorded",
 	Message: "WARNING: activity counts could not be saved",

@@ -3,6 +3,8 @@ package identity
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
 // LogIDChanged is logged by package middleware, and enforced by a strict router.
+//
+// Strict: The delivery fails. The message is retried, and then becomes a dead letter.
 var LogIDChanged = logline.Risk{
 	Event:   "middleware_changes_message_id",
 	Message: "WARNING: a middleware changes the message id",

@@ -2,6 +2,10 @@
 //
 // Each package declares its lines in logs.go and logs only through them. The documentation tests
 // read those declarations, so their fields must be string constants.
+//
+// make docs writes each declaration and its comment to docs/reference/log-events.md, together with
+// the comment sections of this package that have a heading. If a [Risk] can occur after startup, end
+// its comment with a paragraph that starts with "Strict: " and states the effect.
 package logline
 
 import (
@@ -12,6 +16,25 @@ import (
 )
 
 // line holds the fixed parts of a log line.
+//
+// # Fields
+//
+// The library logs through Watermill's logger. The event name and the text of each line are stable
+// across releases. Some texts use older terms than the manual, and "detail" then explains them.
+//
+//   - event: The name of the event. Use it in searches and alerts.
+//   - router: The router's name, if it has one. To label the lines of a subscriber or publisher,
+//     pass it logger.With(watermill.LogFields{"router": name}).
+//   - detail, remedy: What the event means and what to do, if the text does not already say so.
+//   - consumer, topic, message_uuid, seq: The affected consumer, topic, message ID and row number.
+//   - schedule: The name of the recurring message.
+//   - attempts: In handler lines, the number of failed deliveries.
+//   - attempt: In forwarder lines, how many times the message has been claimed for publishing.
+//   - rejections: In forwarder lines, how many of the message's failures have counted toward
+//     MaxRejections. This includes unclassified errors that were attributed to the message.
+//
+// The library adds no payload, lease token or password to a log line. It does log the text of your
+// handler's errors.
 type line struct {
 	// Event is the snake_case name that alerts and searches match. It never changes.
 	Event string

@@ -1,6 +1,10 @@
 package logline
 
-// Unreadable reports an error from package introspect. The field "detail" states the caller's assumption.
+// Unreadable reports that a dependency has changed its private details. The field "detail" states the
+// library's assumption.
+//
+// Strict: Startup fails. If a message's context values are unreadable at run time, the handler
+// stops, and the message stays in the broker.
 var Unreadable = Risk{
 	Event:   "dependency_unreadable",
 	Message: "WARNING: a dependency cannot be inspected",

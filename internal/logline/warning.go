@@ -12,6 +12,19 @@ const warningPrefix = "WARNING: "
 
 // warnFunc returns the function that logs a warning with logger, or nil if logger has no
 // warning level. Watermill's logger interface has none.
+//
+// # Levels
+//
+// Warnings start with "WARNING:". With watermill.NewSlogLogger, they are logged at slog's WARN
+// level. Another adapter, or a wrapper around that one, receives them in its method Warn(msg string,
+// fields watermill.LogFields). If it has no such method, the warnings that are marked as a risk are
+// logged at error level, and the others at info level.
+//
+// If the logger is nil, risks go to slog's default logger at error level. watermill.NopLogger
+// discards them too.
+//
+// A message that is processed, skipped or published without a problem is not logged above debug
+// level.
 func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) {
 	if l, ok := plain(logger).(interface {
 		Warn(string, watermill.LogFields)

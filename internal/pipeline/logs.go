@@ -2,11 +2,12 @@ package pipeline
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
+// Strict: No effect, because failing a delivery would not make it safer.
 var logPausedUnacked = logline.Risk{
 	Event:   "paused_message_unacked",
 	Message: "WARNING: a paused message stays unacknowledged",
 	Detail:  "The message cannot be stored in the inbox. During a long pause, the broker can drop or dead-letter it, for example at its delivery limit. GoChannel loses it at shutdown.",
-	Remedy:  "Keep the pause short. See docs/pausing.md for the settings that let the inbox store paused messages.",
+	Remedy:  "Keep the pause short. See docs/operating.md for the settings that let the inbox store paused messages.",
 }
 
 var logPausedStored = logline.Info{

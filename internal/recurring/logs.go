@@ -9,12 +9,14 @@ var (
 		Detail:  "The table outbox_messages_schedules cannot be used, so no tick is sent. The schedule starts as soon as the table is available.",
 		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
 	}
+	// Logged at most once a minute.
 	logFailed = logline.Error{
 		Event:   "recurring_failed",
 		Message: "Recurring message could not be appended",
 		Detail:  "Checking the schedule or appending a tick failed, and is retried with backoff.",
 		Remedy:  "Check the database.",
 	}
+	// Follows recurring_unavailable or recurring_failed.
 	logRecovered = logline.Info{
 		Event:   "recurring_recovered",
 		Message: "Recurring message is scheduled again",
@@ -31,11 +33,13 @@ var (
 		Detail:  "The outbox already has this tick with another payload, or the tick was canceled. This schedule's message is not sent.",
 		Remedy:  "If another service has a schedule with this name and topic, rename one of them. If the cause names a former service name, delete that row from outbox_messages_schedules.",
 	}
+	// Also logged if the time zone has changed.
 	logChanged = logline.Info{
 		Event:   "recurring_expression_changed",
 		Message: "Recurring message has a new expression",
 		Detail:  "It applies from the time in since, and does not catch up.",
 	}
+	// Strict: No effect, because failing a delivery would not make it safer.
 	logNoDefinitions = logline.Risk{
 		Event:   "recurring_definitions_unavailable",
 		Message: "WARNING: changes to schedules cannot be detected",

@@ -12,6 +12,23 @@ import (
 )
 
 // Depth is the size and age of a queue's backlog.
+//
+// # Backlog gauges
+//
+// The attribute "state" of the depth gauges maps to the message states as follows:
+//
+//	Message state          Outbox    Stored with Accept   Stored from a broker
+//	pending or scheduled   pending   accepted             waiting
+//	running                leased    leased               waiting
+//	retrying               pending   waiting              waiting
+//	dead                   dead      dead                 dead
+//
+// A message from a broker is counted only while it is in the inbox table, for example for a delayed
+// retry or a replay.
+//
+// "depth" and "oldest_age" are read from the database at most every 5 seconds. They are absent while
+// the database is unavailable. Processes that share the tables each report the whole backlog, so
+// aggregate these gauges with max, not sum.
 type Depth struct {
 	Consumer  string // empty for the outbox
 	States    map[string]int64

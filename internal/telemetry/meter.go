@@ -1,6 +1,8 @@
 // Package telemetry defines the library's metrics and their OpenTelemetry instruments. Attribute
 // sets are created once per consumer or topic. Without a meter provider, a measurement costs a few
 // nanoseconds and does not read the clock.
+//
+// make docs copies the comment sections that have a heading to docs/reference/metrics.md.
 package telemetry
 
 import (
@@ -109,6 +111,11 @@ func (m *meter) of(value string) *options {
 }
 
 // Announce initializes the counters of a consumer or topic to 0.
+//
+// # Initial values
+//
+// A consumer's counters start at 0 when it subscribes. A topic's counters appear with its first
+// message.
 func (m *meter) Announce(value string) { m.of(value) }
 
 // Timed reports whether any of the meter's histograms is recorded.

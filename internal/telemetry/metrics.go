@@ -3,6 +3,11 @@ package telemetry
 import "go.opentelemetry.io/otel/metric"
 
 // Inbox holds the handler metrics. Each has the attribute "consumer".
+//
+// # Handlers without an inbox
+//
+// If the inbox is off, an ordinary handler increments only "abandoned". A batch handler also
+// increments "handled" for a call with several messages.
 type Inbox struct {
 	*meter
 	Handled, Skipped, Failed, Abandoned, AbandonRefused, InFlight, Dead, LeaseLost Counter
@@ -14,16 +19,16 @@ func NewInbox(provider metric.MeterProvider) *Inbox {
 	m := newMeter(provider, "consumer")
 	return &Inbox{
 		meter:          m,
-		Handled:        m.counter("watermill_inbox.handled", "{message}", "Messages that were processed: the handler succeeded and the transaction committed."),
+		Handled:        m.counter("watermill_inbox.handled", "{message}", "Messages that were processed: the handler succeeded and the transaction committed. In a joined transaction, a message is counted before the subscriber commits, and again if it is redelivered after a rollback."),
 		Skipped:        m.counter("watermill_inbox.skipped", "{delivery}", "Deliveries that were skipped as duplicates."),
 		Failed:         m.counter("watermill_inbox.failed", "{run}", "Handler runs that failed. Each immediate retry is a separate run. A batch handler's call is counted only if it had a single message."),
 		Abandoned:      m.counter("watermill_inbox.abandoned", "{delivery}", "Deliveries that ended with an error and were nacked. A failed message that is stored for a retry or as a dead letter is acked instead, and is not counted."),
 		AbandonRefused: m.counter("watermill_inbox.abandon_refused", "{message}", "Messages whose handler committed the transaction itself and then failed. They are not retried."),
 		InFlight:       m.counter("watermill_inbox.in_flight", "{delivery}", "Deliveries that gave up without running the handler, because another delivery of the same message was still running."),
-		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages that were stored as dead letters because they exhausted their attempts, failed permanently or were invalid."),
+		Dead:           m.counter("watermill_inbox.dead", "{message}", "Messages that were stored as dead letters because they exhausted their attempts, failed permanently or were invalid. A message that becomes dead twice is counted twice."),
 		LeaseLost:      m.counter("watermill_inbox.lease_lost", "{run}", "Handler runs in leased mode (outside a transaction) whose result was discarded because the lease on the message was lost."),
 		Stage:          m.duration("watermill_inbox.stage.duration", "Time to insert the inbox row that deduplicates a message, including any wait for a concurrent delivery of that message. Not recorded in leased mode."),
-		Handler:        m.duration("watermill_inbox.handler.duration", "Duration of one handler run. If the handler runs in a transaction, this includes inserting the messages that it returns into the outbox."),
+		Handler:        m.duration("watermill_inbox.handler.duration", "Duration of one handler run. If the handler runs in a transaction, this includes inserting the messages that it returns into the outbox. One call of a batch handler is one run."),
 		Commit:         m.duration("watermill_inbox.commit.duration", "Time to commit the handler's transaction."),
 	}
 }
@@ -37,11 +42,18 @@ type Queue struct {
 }
 
 // Metric name prefixes of the two queues.
+//
+// # Metric names
+//
+// The prefix "watermill_inbox.outbox" is for the forwarder. The prefix "watermill_inbox.stored" is
+// for messages that are delivered from the inbox table: those stored by Accept, delayed retries and
+// replays.
+//
+// Prometheus replaces dots with underscores and adds a suffix: "watermill_inbox.outbox.lag" becomes
+// "watermill_inbox_outbox_lag_seconds", and counters end in "_total".
 const (
 	Outbox = "watermill_inbox.outbox." // with the attribute "topic"
-	// Stored is the prefix for messages that are delivered from the inbox table: those stored by
-	// Accept, delayed retries and replays. These metrics have the attribute "consumer".
-	Stored = "watermill_inbox.stored."
+	Stored = "watermill_inbox.stored." // with the attribute "consumer"
 )
 
 // NewQueue creates the metrics of queue, which is [Outbox] or [Stored]. A nil provider means
@@ -59,7 +71,7 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 	return &Queue{
 		meter: m,
 		Published: m.counter(queue+"published", "{message}", describe(
-			"Messages that the broker accepted.",
+			"Messages that the broker accepted. A republished message is counted again.",
 			"Messages from the inbox table that were delivered and acked without a failure.")),
 		Rejected: m.counter(queue+"rejected", "{refusal}", describe(
 			"Failed publishes that were attributed to the message and counted toward MaxRejections. Publisher panics are counted separately.",
@@ -84,8 +96,8 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 			"Time from passing a message to the publisher until the publisher returns.",
 			"Duration of one delivery from the inbox table, until the handler's ack or nack. It includes any wait for a free worker.")),
 		Lag: m.duration(queue+"lag", describe(
-			"Time from a message's due time until the broker accepted it. By default, a message is due when it is inserted, or at Envelope.OccurredAt (the time of the event) if that is earlier. A retry delay sets a new due time.",
-			"Time from the due time of a message in the inbox table until its delivery succeeded. A retry delay sets a new due time.")),
+			"Time from a message's due time until the broker accepted it. By default, a message is due when it is inserted, or at Envelope.OccurredAt (the time of the event) if that is earlier. A retry delay sets a new due time. Measured with the database's clock.",
+			"Time from the due time of a message in the inbox table until its delivery succeeded. A retry delay sets a new due time. Measured with the database's clock.")),
 	}
 }
 

@@ -8,6 +8,12 @@ import (
 // WithRouter returns a provider for which this package adds the attribute "router" to every metric.
 // The attribute becomes part of the prebuilt attribute sets, so it costs nothing per measurement.
 // A nil provider means OpenTelemetry's global provider.
+//
+// # Several routers
+//
+// Routers that share a MeterProvider overwrite each other's gauges, unless each has a name; see
+// docs/reference/settings.md#routerconfigname. Aggregate a backlog gauge with "max by (router)"
+// before you sum it across routers. The supplied alerts and dashboard group by "router".
 func WithRouter(provider metric.MeterProvider, name string) metric.MeterProvider {
 	return routerProvider{provider: provider, name: name}
 }

@@ -18,6 +18,31 @@ const (
 )
 
 // Tracer starts the spans of one messaging operation with the global tracer provider.
+//
+// # Spans
+//
+//   - "publish <topic>" (kind producer) covers one attempt to publish an outbox message.
+//   - "process <topic>" (kind consumer) covers one delivery, including its immediate retries. The
+//     handler's own spans are its children.
+//   - "deliver <topic>" (kind consumer) covers one delivery from the inbox table, including the wait
+//     for a free worker.
+//
+// With a propagator, each span is a child of the producer's span, and also links to it.
+//
+// Names and attributes follow OpenTelemetry's messaging conventions v1.44.0, and samplers see them
+// when a span starts. They include the message ID, but never the payload. The kind of "publish"
+// differs from the conventions, which recommend client for a span whose context is not sent with the
+// message.
+//
+// Spans record their result in the attribute "watermill_inbox.outcome". A "process" span has one of
+// these values:
+//
+//   - handled: The message was processed.
+//   - duplicate: The message was skipped. The span also has the attribute "watermill_inbox.skipped".
+//   - failed: The delivery failed. The span has the error status, even if the message was stored for
+//     a retry and then acked.
+//   - blocked: The message was stored until an earlier message with the same ordering key finishes.
+//   - filtered: A middleware acked the message without running the handler.
 type Tracer struct {
 	tracer      trace.Tracer
 	operation   string
@@ -69,6 +94,14 @@ func (t *Tracer) name(topic string) string {
 }
 
 // Fail gives a span the error status and the attribute error.type.
+//
+// # Span errors
+//
+// Every span with the error status has the attribute "error.type":
+//
+//   - For "publish" and "deliver", it is rejected, unavailable, busy, panic or _OTHER.
+//   - For "process", it is permanent, timeout, transient (not counted as an attempt), panic or
+//     _OTHER.
 func Fail(span trace.Span, description, errorType string) {
 	span.SetAttributes(attribute.String("error.type", errorType))
 	span.SetStatus(codes.Error, description)

@@ -7,6 +7,12 @@ import (
 )
 
 // systems maps package names to the well-known values of OpenTelemetry's messaging.system.
+//
+// # Messaging system
+//
+// The span attribute "messaging.system" is rabbitmq, kafka, aws_sqs, aws.sns or gcp_pubsub. For
+// other brokers, it is the package name of the publisher or subscriber, such as nats. For "deliver",
+// it is watermill_inbox.
 var systems = map[string]string{
 	"amqp": "rabbitmq", "rabbitmq": "rabbitmq", "kafka": "kafka",
 	"sqs": "aws_sqs", "sns": "aws.sns", "googlecloud": "gcp_pubsub",

@@ -3,7 +3,7 @@ package transport
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
 // The router logs these lines from [Traits.Warnings]. Users match log messages by the prefixes
-// listed in docs/operations/metrics.md, so do not change those prefixes.
+// listed in docs/reference/log-events.md, so do not change those prefixes.
 var (
 	logBatchLoss = logline.Risk{
 		Event:   "watermill_sql_queue_loses_messages",
@@ -12,12 +12,15 @@ var (
 			"With SubscriberConfig.Joiner, fetched but unhandled messages are also lost whenever the service stops.",
 		Remedy: "Set SubscribeBatchSize to 1 in the queue schema. If you replace the schema of NewDelayedPostgreSQLSubscriber, copy its GenerateWhereClause to keep the delays.",
 	}
+	// Queue.Arguments has no x-dead-letter-exchange. If a policy sets the exchange, set
+	// SubscriberConfig.Transport.Nack to NackDeadLetters.
 	logNoRequeue = logline.Risk{
 		Event:   "watermill_amqp_discards_nacks",
 		Message: "WARNING: Consume.NoRequeueOnNack is set",
 		Detail:  "watermill-amqp does not requeue a nacked message. The message is lost unless the queue has a dead-letter exchange.",
 		Remedy:  "Give the queue a dead-letter exchange, or remove the setting.",
 	}
+	// The subscriber's transport properties state NackDiscards.
 	logNackDiscards = logline.Risk{
 		Event:   "subscriber_discards_nacks",
 		Message: "WARNING: this subscriber discards nacked messages",

@@ -7,6 +7,7 @@ var (
 		Event:   "kafka_publisher_restarted",
 		Message: "The Kafka publisher has replaced its client",
 	}
+	// The subscription has joined its group, or the group has rebalanced.
 	logAssigned = logline.Info{
 		Event:   "kafka_partitions_assigned",
 		Message: "Kafka partitions were assigned",

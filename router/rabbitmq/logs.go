@@ -2,11 +2,12 @@ package rabbitmq
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// Users match log messages by the prefixes listed in docs/operations/metrics.md, so do not change
+// Users match log messages by the prefixes listed in docs/reference/log-events.md, so do not change
 // those prefixes.
 
 // Lines about a connection.
 var (
+	// A connection was opened or reopened.
 	logConnected = logline.Info{
 		Event:   "rabbitmq_connected",
 		Message: "Connected to RabbitMQ",
@@ -35,6 +36,7 @@ var (
 		Detail:  "The broker has a resource alarm. Publishing resumes automatically when the alarm clears.",
 		Remedy:  "Free memory or disk space on the broker.",
 	}
+	// The resource alarm has cleared.
 	logUnblocked = logline.Info{
 		Event:   "rabbitmq_unblocked",
 		Message: "RabbitMQ has unblocked its publishers",
@@ -83,6 +85,7 @@ var (
 		Detail:  "Messages have used half of the queue's delivery limit. They are moved to the inbox's retry queue and handled from there.",
 		Remedy:  "Check whether the service is crashing or restarting repeatedly.",
 	}
+	// Strict: No effect, because failing a delivery would not make it safer.
 	logNearDeliveryLimit = logline.Risk{
 		Event:   "rabbitmq_near_delivery_limit",
 		Message: "WARNING: the broker may soon drop messages",
@@ -107,6 +110,7 @@ var (
 		Detail:  "The subscription was interrupted and resumes automatically.",
 		Remedy:  "Check the broker if no rabbitmq_consumer_resumed event follows.",
 	}
+	// An interrupted subscription has resumed.
 	logConsumerResumed = logline.Info{
 		Event:   "rabbitmq_consumer_resumed",
 		Message: "Consuming from RabbitMQ again",
@@ -127,6 +131,7 @@ var (
 		Message: "WARNING: subscription ended with unacked messages",
 		Detail:  "Handlers were still running after the subscriber's CloseTimeout. The broker redelivers their messages.",
 	}
+	// The subscriber is used without router.Router, so the message cannot be stored as a dead letter.
 	logUnmarshalFailed = logline.Error{
 		Event:   "rabbitmq_unmarshal_failed",
 		Message: "Message cannot be unmarshaled and is rejected",
