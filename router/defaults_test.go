@@ -27,6 +27,9 @@ func TestDocumentedDefaults(t *testing.T) {
 	known.Add("router.Config", cfg)
 	known.Add("router.SubscriberConfig", SubscriberConfig{Batch: 1, Lease: middleware.DefaultLease}) // without Batch nothing is shared
 	known.Add("router.BatchConfig", BatchConfig{MaxMessages: middleware.DefaultBatch})
+	known.Add("router.Retry", cfg.Retry)
+	known.Add("router.Retention", cfg.Retention)
+	known.CompareReference(t, 45)
 	known.CompareTables(t)
 	known.CompareText(t, "*.md")
 }

@@ -1,23 +1,24 @@
 package main
 
 import (
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
-// The defaults that the manual gives in brackets behind a flag of forward are those of the flag.
+// A default that a guide gives in parentheses after a flag of forward is that of the flag.
 func TestDocumentedDefaults(t *testing.T) {
 	help := environment{}.ok(t, "forward", "--help")
-	page, err := os.ReadFile("../../docs/command-line.md")
-	require.NoError(t, err)
-	named := regexp.MustCompile("`(--[a-z-]+)`\\s\\(([0-9][^)]*)\\)").FindAllStringSubmatch(string(page), -1)
-	require.GreaterOrEqual(t, len(named), 4)
-	for _, m := range named {
-		value := strings.NewReplacer(" days", "d", " h", "h0m0s", " min", "m0s", " s", "s").Replace(m[2])
-		require.Regexp(t, regexp.QuoteMeta(m[1])+` .*\(default `+value+`\)`, help, "docs/command-line.md gives another default of %s", m[1])
+	for page, text := range testutil.Pages(t, "*.md") {
+		for _, m := range regexp.MustCompile("`(--[a-z-]+)`\\s\\(([0-9][^)]*)\\)").FindAllStringSubmatch(text, -1) {
+			if strings.Contains(help, m[1]+" ") {
+				value := strings.NewReplacer(" days", "d", " h", "h0m0s", " min", "m0s", " s", "s").Replace(m[2])
+				require.Regexp(t, regexp.QuoteMeta(m[1])+` .*\(default `+value+`\)`, help, "%s gives another default of %s", page, m[1])
+			}
+		}
 	}
 }

@@ -3,17 +3,17 @@ package telemetry
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/metric/noop"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/reference"
 )
 
-// catalogue is a meter that notes every instrument as a line of the table in docs/operations/metrics.md.
+// catalogue is a meter that notes every instrument as a line of the table in docs/reference/metrics.md.
 type catalogue struct {
 	noop.Meter
 	lines      []string
@@ -64,8 +64,7 @@ func (c *catalogue) Float64ObservableGauge(name string, options ...metric.Float6
 	return noop.Float64ObservableGauge{}, nil
 }
 
-// The table of metrics says what the code says.
-func TestMetricsAreDocumented(t *testing.T) {
+func TestReferenceMetrics(t *testing.T) {
 	c := catalogues{catalogue: &catalogue{attributes: "consumer"}}
 	nothing := func(context.Context) ([]Depth, error) { return nil, nil }
 	NewInbox(c)
@@ -84,13 +83,9 @@ func TestMetricsAreDocumented(t *testing.T) {
 	ObserveLag(c, "", "", nil)()
 	slices.Sort(c.lines)
 
-	page, err := os.ReadFile("../../docs/operations/metrics.md")
-	require.NoError(t, err)
-	var documented []string
-	for line := range strings.Lines(string(page)) {
-		if strings.HasPrefix(line, "| `watermill_inbox.") {
-			documented = append(documented, strings.TrimSpace(line))
-		}
-	}
-	require.Equal(t, strings.Join(c.lines, "\n"), strings.Join(documented, "\n"), "docs/operations/metrics.md, in the order of names")
+	var page reference.Page
+	page.Add("# Metrics and spans", "See [operating](../operating.md) for the setup, and the [runbook](../operations/runbook.md) for alerts.")
+	page.Add("## Metrics", "| Metric | Type | Unit | Attributes | Description |\n|---|---|---|---|---|\n"+strings.Join(c.lines, "\n"))
+	page.Add(reference.Sections(reference.Parse(t, "*.go")...)...)
+	page.Check(t, "../../docs/reference/metrics.md")
 }

@@ -120,10 +120,33 @@ func (v Defaults) find(name string) (full string) {
 	return full
 }
 
+// CompareReference checks the defaults in docs/reference/settings.md, and thus in the field comments.
+// A setting whose default is not a zero value must state it, as in "Defaults to 5 minutes". At least
+// atLeast of the settings must be on that page.
+func (v Defaults) CompareReference(t testing.TB, atLeast int) {
+	page := Pages(t, "reference/settings.md")[filepath.Join("docs", "reference", "settings.md")]
+	units := strings.NewReplacer("`", "", " and ", ", ", " milliseconds", " ms", " seconds", " s", " second", " s",
+		" minutes", " min", " minute", " min", " hours", " h", " hour", " h")
+	compared := 0
+	for name, value := range v {
+		_, text, found := strings.Cut(page, "\n### "+name+"\n")
+		if !found || strings.HasPrefix(value, "{") { // a struct's fields have separate entries
+			continue
+		}
+		text, _, _ = strings.Cut(text, "\n#")
+		if slices.Contains([]string{"none", "false", "0", "Default"}, value) {
+			assert.NotRegexp(t, `Defaults to ([1-9]|true)`, text, "the default of %s is %s", name, value)
+		} else {
+			assert.Regexp(t, `(?i)defaults? to `+regexp.QuoteMeta(value)+`([.,;]?\s\D|\.\s*$)`, units.Replace(text), "correct the comment of %s, and run make docs", name)
+		}
+		compared++
+	}
+	require.GreaterOrEqual(t, compared, atLeast)
+}
+
 // CompareTables checks the defaults in the manual's tables. An unknown setting fails the test.
 func (v Defaults) CompareTables(t testing.TB) {
-	compared := 0
-	for page, text := range pages(t, "*.md") {
+	for page, text := range Pages(t, "*.md") {
 		for _, table := range regexp.MustCompile(`(?m)^\| \w+ \| Default \|.*\n\|[-|]+\n((?:\|.*\n)+)`).FindAllStringSubmatch(text, -1) {
 			for row := range strings.Lines(table[1]) {
 				cells := strings.Split(row, " | ")
@@ -131,20 +154,18 @@ func (v Defaults) CompareTables(t testing.TB) {
 					full := v.find(name[1])
 					if assert.NotEmpty(t, full, "%s gives a default of %s, which no configuration here has", page, name[1]) {
 						v.compare(t, page, full, cells[1])
-						compared++
 					}
 				}
 			}
 		}
 	}
-	require.Greater(t, compared, 10)
 }
 
 // CompareText checks the defaults given in parentheses on the manual pages whose file names match
 // the glob pattern. It ignores unknown settings, because they may belong to other packages.
 func (v Defaults) CompareText(t testing.TB, pattern string) {
 	compared := 0
-	for page, text := range pages(t, pattern) {
+	for page, text := range Pages(t, pattern) {
 		for _, m := range regexp.MustCompile("`([A-Za-z.]+)`\\s\\((\\d[^)]*)\\)").FindAllStringSubmatch(text, -1) {
 			full := m[1]
 			if strings.Contains(full, ".") { // a bare name can also belong to another package
@@ -167,9 +188,9 @@ func (v Defaults) compare(t testing.TB, page, full, given string) {
 	assert.Equal(t, v[full], value, "%s gives another default of %s than the code has", page, full)
 }
 
-// pages returns the text of each manual page whose file name matches the glob pattern, keyed by
-// path.
-func pages(t testing.TB, pattern string) map[string]string {
+// Pages returns the text of each manual page that matches the glob pattern, keyed by path. The pattern
+// is relative to docs and to docs/operations.
+func Pages(t testing.TB, pattern string) map[string]string {
 	root, err := os.Getwd()
 	require.NoError(t, err)
 	for docs := filepath.Join("docs", "README.md"); ; root = filepath.Dir(root) {

@@ -10,5 +10,8 @@ import (
 func TestDocumentedDefaults(t *testing.T) {
 	var subscriber SubscriberConfig
 	subscriber.setDefaults()
-	testutil.Defaults{"InFlight": testutil.FormatDefault(subscriber.InFlight)}.CompareText(t, "*.md")
+	inFlight := testutil.FormatDefault(subscriber.InFlight)
+	known := testutil.Defaults{"InFlight": inFlight, "rabbitmq.SubscriberConfig.InFlight": inFlight}
+	known.CompareReference(t, 1)
+	known.CompareText(t, "*.md")
 }

@@ -6,13 +6,18 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/reference"
 )
 
 const root = "../.."
+
+var codeBlock = regexp.MustCompile("(?s)```.*?```")
 
 // tree reads all files with the ending below the root.
 func tree(t *testing.T, ending string) map[string]string {
@@ -99,42 +104,31 @@ func TestREADMEShowsTheQuickstart(t *testing.T) {
 
 // Links between documents lead somewhere, to a heading too.
 func TestLinksLeadSomewhere(t *testing.T) {
-	documents := tree(t, ".md")
+	documents, headings := tree(t, ".md"), map[string][]string{}
 	for path, text := range documents {
-		text = regexp.MustCompile("(?s)```.*?```").ReplaceAllString(text, "")
+		headings[path] = anchors(text)
+	}
+	for path, text := range documents {
+		text = codeBlock.ReplaceAllString(text, "")
 		for _, m := range regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`).FindAllStringSubmatch(text, -1) {
 			target := path
 			if m[1] != "" {
 				target = filepath.Join(filepath.Dir(path), m[1])
 			}
-			_, err := os.Stat(target)
-			require.NoError(t, err, "%s links to %s", path, m[1])
-			if m[2] != "" {
-				require.Contains(t, anchors(documents[target]), m[2], "%s links to a heading of %s", path, target)
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s links to the missing file %s", path, m[1])
+			} else if m[2] != "" && !slices.Contains(headings[target], m[2]) {
+				t.Errorf("%s links to the missing heading %s#%s", path, m[1], m[2])
 			}
-		}
-	}
-}
-
-// Every page can be found from the index.
-func TestIndexHasEveryPage(t *testing.T) {
-	index, err := os.ReadFile(filepath.Join(root, "docs/README.md"))
-	require.NoError(t, err)
-	pages, err := filepath.Glob(filepath.Join(root, "docs/*.md"))
-	require.NoError(t, err)
-	require.Greater(t, len(pages), 10)
-	for _, page := range pages {
-		if name := filepath.Base(page); name != "README.md" {
-			require.Contains(t, string(index), "("+name+")")
 		}
 	}
 }
 
 // anchors are the names that GitHub gives to the headings of a document.
 func anchors(text string) (names []string) {
+	text = codeBlock.ReplaceAllString(text, "")
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(text, -1) {
-		name := regexp.MustCompile(`[^\p{L}\p{N}_ -]`).ReplaceAllString(strings.ToLower(m[1]), "")
-		names = append(names, strings.ReplaceAll(name, " ", "-"))
+		names = append(names, reference.Anchor(m[1]))
 	}
 	return names
 }

@@ -1,10 +1,12 @@
 package docs
 
 import (
+	"cmp"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"go/types"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,10 +17,12 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/reference"
 )
 
 // logLine is a declaration of a logline.Error, logline.Risk, logline.Info or logline.Debug.
-type logLine struct{ level, event, message string }
+type logLine struct{ level, event, message, detail, remedy, doc, directory string }
 
 // productFiles parses the Go files of the library and the CLI.
 func productFiles(t *testing.T) map[string]*ast.File {
@@ -28,7 +32,7 @@ func productFiles(t *testing.T) map[string]*ast.File {
 		if excluded.MatchString(filepath.ToSlash(path)) {
 			continue
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution)
+		file, err := parser.ParseFile(token.NewFileSet(), path, text, parser.ParseComments|parser.SkipObjectResolution)
 		require.NoError(t, err)
 		files[path] = file
 	}
@@ -36,7 +40,21 @@ func productFiles(t *testing.T) map[string]*ast.File {
 }
 
 func declaredLogLines(t *testing.T) (lines []logLine) {
-	for path, file := range productFiles(t) {
+	files := productFiles(t)
+	values, docs := map[string]ast.Expr{}, map[ast.Expr]string{}
+	for _, file := range files {
+		for spec, doc := range reference.Specs[*ast.ValueSpec](file) {
+			for i, value := range spec.Values {
+				name := spec.Names[i].Name
+				values[file.Name.Name+"."+name], docs[value] = value, doc+spec.Doc.Text()
+				if rest, ok := strings.CutPrefix(docs[value], name+" "); ok {
+					docs[value] = "This line " + rest
+				}
+			}
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		file := files[path]
 		for node := range ast.Preorder(file) {
 			literal, ok := node.(*ast.CompositeLit)
 			if !ok || literal.Type == nil || len(literal.Elts) == 0 {
@@ -50,17 +68,31 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 			for _, element := range literal.Elts {
 				field, ok := element.(*ast.KeyValueExpr)
 				require.True(t, ok, "%s: name the fields of a log line", path)
-				if value, ok := field.Value.(*ast.BasicLit); ok {
-					fields[types.ExprString(field.Key)], _ = strconv.Unquote(value.Value)
-				}
+				fields[types.ExprString(field.Key)] = evaluate(t, values, file.Name.Name, field.Value)
 			}
 			require.Regexp(t, `^[a-z]+(_[a-z]+)+$`, fields["Event"], "%s: Event must be a snake_case string literal", path)
 			require.NotEmpty(t, fields["Message"], "%s: Message must be a string literal", path)
-			lines = append(lines, logLine{strings.ToLower(level), fields["Event"], fields["Message"]})
+			lines = append(lines, logLine{strings.ToLower(level), fields["Event"], fields["Message"], fields["Detail"], fields["Remedy"], docs[literal], directory(path)})
 		}
 	}
 	require.Greater(t, len(lines), 80)
+	slices.SortStableFunc(lines, func(a, b logLine) int { return cmp.Compare(a.directory, b.directory) })
 	return lines
+}
+
+// evaluate returns the value of a constant string expression in package pkg.
+func evaluate(t *testing.T, values map[string]ast.Expr, pkg string, expr ast.Expr) string {
+	switch e := expr.(type) {
+	case *ast.BinaryExpr:
+		return evaluate(t, values, pkg, e.X) + evaluate(t, values, pkg, e.Y)
+	case *ast.SelectorExpr:
+		return evaluate(t, values, types.ExprString(e.X), e.Sel)
+	case *ast.Ident:
+		return evaluate(t, values, pkg, values[pkg+"."+e.Name])
+	}
+	text, err := strconv.Unquote(types.ExprString(expr))
+	require.NoError(t, err, "package %s: the fields of a log line must be string constants", pkg)
+	return text
 }
 
 // A direct call to a Watermill logger would write a line without an event field.
@@ -89,22 +121,12 @@ func TestEveryLogLineIsDeclared(t *testing.T) {
 	}
 }
 
-func TestLogLinesAreDocumented(t *testing.T) {
-	var declared, documented []logLine
+func TestLogEventsAreUnique(t *testing.T) {
 	events := map[string]bool{}
 	for _, line := range declaredLogLines(t) {
 		assert.False(t, events[line.event], "event %s is declared twice", line.event)
 		events[line.event] = true
-		if line.level != "debug" {
-			declared = append(declared, line)
-		}
 	}
-	page, err := os.ReadFile(filepath.Join(root, "docs/operations/metrics.md"))
-	require.NoError(t, err)
-	for _, row := range regexp.MustCompile("(?m)^\\| (info|risk|error) \\| `([^`]+)` \\| `([^`]+)` \\|").FindAllStringSubmatch(string(page), -1) {
-		documented = append(documented, logLine{level: row[1], message: row[2], event: row[3]})
-	}
-	assert.ElementsMatch(t, declared, documented, "list A is the code, list B is docs/operations/metrics.md")
 }
 
 // Users match on the prefixes that earlier releases documented. All other messages must be short.

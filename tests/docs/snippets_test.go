@@ -28,7 +28,8 @@ func TestSnippetsCompile(t *testing.T) {
 	imports := regexp.MustCompile(`(?s)import \(.*?\n\)`).FindString(string(names))
 	require.NotEmpty(t, imports)
 
-	packages := compiled(t)
+	packages := compiled(t,
+		"./examples/quickstart", "./examples/orm", "./cmd/watermill-inbox", "./uow/...", "./uow/wmsqlv4", "./uow/entuow", "./uow/entuow/testdata/ent", "./router/kafka", "./router/rabbitmq/amqpv3", "./tests/storetest", "./router/routertest", "github.com/ThreeDotsLabs/watermill/pubsub/gochannel", "github.com/ThreeDotsLabs/watermill/components/cqrs", "github.com/jackc/pgx/v5/stdlib", "modernc.org/sqlite", "testing/synctest")
 	setups := slices.Collect(maps.Values(transportSetups(t)))
 	checked := 0
 	for path, text := range tree(t, ".md") {
@@ -46,10 +47,9 @@ func TestSnippetsCompile(t *testing.T) {
 	require.Greater(t, checked, 10)
 }
 
-// compiled gives an importer of the packages that a snippet may import, as the go command has built them.
-func compiled(t *testing.T) types.Importer {
-	list := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}",
-		"./examples/quickstart", "./examples/orm", "./cmd/watermill-inbox", "./uow/...", "./uow/wmsqlv4", "./uow/entuow", "./uow/entuow/testdata/ent", "./router/kafka", "./router/rabbitmq/amqpv3", "./tests/storetest", "./router/routertest", "github.com/ThreeDotsLabs/watermill/pubsub/gochannel", "github.com/ThreeDotsLabs/watermill/components/cqrs", "github.com/jackc/pgx/v5/stdlib", "modernc.org/sqlite", "testing/synctest")
+// compiled returns an importer of the given packages and their dependencies, as the go command has built them.
+func compiled(t *testing.T, patterns ...string) types.Importer {
+	list := exec.Command("go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}"}, patterns...)...)
 	list.Dir, list.Stderr = root, os.Stderr
 	list.Env = append(os.Environ(), "GOWORK=") // the programs are modules of their own
 	out, err := list.Output()
@@ -61,7 +61,7 @@ func compiled(t *testing.T) types.Importer {
 	}
 	return importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		if files[path] == "" {
-			return nil, errors.New("no snippet may import this package yet: see compiled")
+			return nil, errors.New("no snippet may import this package yet: see TestSnippetsCompile")
 		}
 		return os.Open(files[path])
 	})

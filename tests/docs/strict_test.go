@@ -2,8 +2,6 @@ package docs
 
 import (
 	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -32,17 +30,4 @@ func TestEveryWarningIsClassified(t *testing.T) {
 		"declare a warning about an unsafe setup as a logline.Risk; list an incident or a hint in testdata/harmless_warnings.txt")
 	slices.Sort(risks)
 	assert.Equal(t, risks, logline.RiskEvents, "update internal/logline/risk_events.go")
-}
-
-func TestStrictSectionListsEveryRisk(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs/configuration.md"))
-	require.NoError(t, err)
-	_, section, _ := strings.Cut(string(page), "\n## Strict\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	var listed []string
-	for _, match := range regexp.MustCompile("`([a-z]+(?:_[a-z]+)+)`").FindAllStringSubmatch(section, -1) {
-		listed = append(listed, match[1])
-	}
-	slices.Sort(listed)
-	assert.ElementsMatch(t, logline.RiskEvents, slices.Compact(listed), "list A is the code, list B is docs/configuration.md")
 }

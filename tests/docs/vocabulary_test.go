@@ -18,12 +18,12 @@ func TestSearchTermsAreHeadings(t *testing.T) {
 		"deduplication":        "handlers.md",
 		"concurrency":          "handlers.md",
 		"transactional outbox": "outbox.md",
-		"exponential backoff":  "dead-letters.md",
-		"dead-letter queue":    "dead-letters.md",
-		"poison message":       "dead-letters.md",
-		"graceful shutdown":    "configuration.md",
-		"connection pool":      "configuration.md",
-		"admin UI":             "console.md",
+		"exponential backoff":  "retries.md",
+		"dead-letter queue":    "retries.md",
+		"poison message":       "retries.md",
+		"graceful shutdown":    "production.md",
+		"connection pool":      "production.md",
+		"admin UI":             "operating.md",
 	} {
 		text, err := os.ReadFile(filepath.Join(root, "docs", page))
 		require.NoError(t, err)
