@@ -1,0 +1,95 @@
+package docs
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// manual returns the text of every page, by its path below docs.
+func manual(t *testing.T) map[string]string {
+	pages := map[string]string{}
+	for path, text := range tree(t, ".md") {
+		if name, ok := strings.CutPrefix(filepath.ToSlash(path), root+"/docs/"); ok {
+			pages[name] = text
+		}
+	}
+	require.Greater(t, len(pages), 10)
+	return pages
+}
+
+// writtenPages returns the pages that are not generated.
+func writtenPages(t *testing.T) map[string]string {
+	pages := manual(t)
+	maps.DeleteFunc(pages, func(name, _ string) bool { return strings.HasPrefix(name, "reference/") })
+	return pages
+}
+
+func TestManualIsShort(t *testing.T) {
+	words := 0
+	for _, text := range writtenPages(t) {
+		words += len(strings.Fields(text))
+	}
+	assert.LessOrEqual(t, words, 33_000, "state each fact once, and move reference text to the code")
+}
+
+// The index is the part of the README before the glossary. Its rows are table rows or list items.
+func TestIndexListsEveryPageOnce(t *testing.T) {
+	pages := manual(t)
+	index, _, found := strings.Cut(pages["README.md"], "\n## Glossary\n")
+	require.True(t, found)
+	rows := strings.Join(regexp.MustCompile(`(?m)^[-| ] .*$`).FindAllString(index, -1), "\n")
+	delete(pages, "README.md")
+	for name := range pages {
+		assert.Equal(t, 1, strings.Count(rows, "]("+name+")"), "rows of the index that link to %s", name)
+	}
+}
+
+func TestGuidesHaveNoReleaseHistory(t *testing.T) {
+	history := regexp.MustCompile(`(?i)\b(earlier|older|old|previous|former|past)\s+releases?\b|\b(formerly|since\s+release)\b`)
+	hash := regexp.MustCompile("[ `(/]([0-9a-f]{7,40})[\\s`).,]")
+	for name, text := range writtenPages(t) {
+		if name == "formats.md" { // identifies each storage format by its commit
+			continue
+		}
+		if name != "upgrading.md" { // a rolling upgrade involves two releases
+			assert.Empty(t, history.FindAllString(text, -1), "%s: move release history to CHANGELOG.md", name)
+		}
+		for _, m := range hash.FindAllStringSubmatch(text, -1) {
+			assert.NotRegexp(t, `\d[a-f]|[a-f]\d`, m[1], "%s cites a commit", name)
+		}
+	}
+}
+
+// Comments, errors, log lines and alerts cite the manual by its path in the repository.
+func TestCitedPagesExist(t *testing.T) {
+	pages := manual(t)
+	// Other sites have a docs directory too, so a path must be relative or part of this project's URL.
+	citation := regexp.MustCompile(`(?:^|[^\w/]|\.\./|["})]/|watermill-inbox/(?:blob|tree)/\w+/)docs/([\w/.-]*\w)(?:#([\w-]+))?`)
+	cited := 0
+	for _, ending := range []string{".go", ".yml", ".yaml", ".json", ".sql", ".html", "Makefile"} {
+		for path, text := range tree(t, ending) {
+			for line := range strings.Lines(text) {
+				if !strings.Contains(line, "docs/") { // much faster than the regular expression
+					continue
+				}
+				for _, m := range citation.FindAllStringSubmatch(line, -1) {
+					cited++
+					if _, err := os.Stat(filepath.Join(root, "docs", m[1])); err != nil {
+						t.Errorf("%s cites the missing file %s", path, m[1])
+					} else if m[2] != "" && !slices.Contains(anchors(pages[m[1]]), m[2]) {
+						t.Errorf("%s cites the missing heading %s#%s", path, m[1], m[2])
+					}
+				}
+			}
+		}
+	}
+	require.Greater(t, cited, 30)
+}
