@@ -10,7 +10,14 @@ import (
 
 // Log lines about a handler's settings. Most are logged when the handler subscribes.
 var (
-	// Shows how the handler runs.
+	// Lists a handler's effective settings. Each field that ends in "_reason" names the setting or
+	// inference behind a value. The field "on_failure" has one of these values:
+	//   - store: The message goes to the retry queue.
+	//   - hold: The message blocks later messages.
+	//   - hold_until_concurrent: Like hold until two messages arrive concurrently, and then like store.
+	//   - nack: The message is redelivered without backoff.
+	//   - topic: The message goes to the dead-letter topic.
+	//   - broker: The message goes to the broker's dead-letter exchange.
 	logHandlerPlan = logline.Info{
 		Event:   "handler_plan",
 		Message: "Handler plan",

@@ -29,6 +29,8 @@ import (
 // "depth" and "oldest_age" are read from the database at most every 5 seconds. They are absent while
 // the database is unavailable. Processes that share the tables each report the whole backlog, so
 // aggregate these gauges with max, not sum.
+//
+// The outbox gauges include paused messages, and count all topics regardless of a topic filter.
 type Depth struct {
 	Consumer  string // empty for the outbox
 	States    map[string]int64

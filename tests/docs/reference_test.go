@@ -115,7 +115,7 @@ func settingStructs(files []*ast.File) map[string]reference.Struct {
 			}
 		}
 	}
-	typical, defaults := regexp.MustCompile(`(Config|Options|Policy|Retention|Marshaler)$`), regexp.MustCompile(`(?i)defaults?\sto`)
+	typical, defaults := regexp.MustCompile(`(Config|Options|Policy|Retention|Marshaler|Envelope)$`), regexp.MustCompile(`(?i)defaults?\sto`)
 	for name, s := range all {
 		documented := 0
 		for _, field := range s.Fields {

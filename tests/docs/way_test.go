@@ -17,7 +17,7 @@ import (
 // The way of a message can be followed in the code: every step of the listing names a file that is there, and the functions or
 // types in it.
 func TestWayOfAMessageIsInTheCode(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "docs/how-it-works.md"))
+	text, err := os.ReadFile(filepath.Join(root, "CONTRIBUTING.md"))
 	require.NoError(t, err)
 	_, way, found := strings.Cut(string(text), "## Message flow\n")
 	require.True(t, found)
@@ -35,7 +35,7 @@ func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	for _, place := range named {
 		declared := declarations(t, place.file)
 		for _, name := range place.names {
-			assert.Contains(t, declared, name, "docs/how-it-works.md looks for it in %s", place.file)
+			assert.Contains(t, declared, name, "CONTRIBUTING.md looks for it in %s", place.file)
 		}
 	}
 }
@@ -47,7 +47,7 @@ type place struct {
 }
 
 func places(text string) (found []place) {
-	for _, m := range regexp.MustCompile("\\[([\\w/]+\\.go)\\]\\(\\.\\./([\\w/]+\\.go)\\) (`\\w+`(?:, `\\w+`)*)").FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile("\\[([\\w/]+\\.go)\\]\\(([\\w/]+\\.go)\\) (`\\w+`(?:, `\\w+`)*)").FindAllStringSubmatch(text, -1) {
 		if m[1] != m[2] {
 			m[2] = m[1] + " or " + m[2] // no such file
 		}

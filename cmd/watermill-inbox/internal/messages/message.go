@@ -43,7 +43,7 @@ type messageJSON struct {
 	Payload         *string `json:"payload,omitempty"`
 	PayloadEncoding string  `json:"payload_encoding,omitempty"` // "text" or "base64"
 	Erased          bool    `json:"erased,omitempty"`
-	// AttemptErrors lists the last failed attempts, newest first. Only show sets it.
+	// AttemptErrors lists the last 10 failed attempts, newest first. Only show sets it.
 	AttemptErrors attemptsJSON `json:"attempt_errors,omitempty"`
 }
 

@@ -71,7 +71,18 @@ A message that the service stored with Accept counts as PENDING while it is bloc
 The broker's backlog is not counted. A failed message that stays in the broker until its retry, as with
 watermill-sql, is counted only in the summary.
 
-A last table lists the paused consumers and outbox topics, if there are any.`,
+A last table lists the paused consumers and outbox topics, if there are any.
+
+The command uses no cache. In JSON output, each line of the summary has one of these kinds:
+
+  - no_live_process: All heartbeats of a consumer, or of a router without consumers, have expired.
+  - dead, retrying, paused: There are such messages, or pauses.
+  - old_backlog: A pending message has been due for over a minute.
+  - purge_lag: A row has outlived its retention and Retention.Every by over an hour. This is
+    measured every 5 minutes.
+  - incomplete: A query failed or timed out, the pauses are unavailable, or a read limit may hide
+    failed messages.
+  - unknown_process: No heartbeat shows whether a process is running.`,
 	}
 	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "inbox consumer to count; repeatable (default: all with stored messages)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -32,7 +32,9 @@ until it receives Ctrl-C or SIGTERM.
 
 The console has no authentication, so it listens on a loopback address by default. To listen on
 another address, set --read-only, or run it behind an authenticating proxy and set --user-header.
-With --user-header, make sure that only the proxy can reach the console: the header is trusted.`,
+With --user-header, make sure that only the proxy can reach the console: the header is trusted.
+
+By default, the console accepts only localhost or a loopback IP address in the Host header.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runConsole(ctx, app, db, c) })
 		},
