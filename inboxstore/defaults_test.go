@@ -23,6 +23,13 @@ func TestDocumentedDefaults(t *testing.T) {
 		"LockWait":      testutil.FormatDefault(New(uow.NewMemory()).LockWait()),
 		"MaxBody":       testutil.FormatBytes(int(webhook.MaxBody)), "RetryAfter": testutil.FormatDefault(webhook.RetryAfter),
 	}
+	known.Add("inboxstore.SubscriberConfig.HandleTimeout", delivery.HandleTimeout)
+	known.Add("inboxstore.WebhookConfig.MaxBody", int(webhook.MaxBody))
+	known.Add("inboxstore.WebhookConfig.RetryAfter", webhook.RetryAfter)
+	known.Add("router.Config.Accepted.HandleTimeout", delivery.HandleTimeout)
+	known.Add("router.Config.Accepted.Workers", delivery.Workers)
+	known["inboxstore.LockWait"] = known["LockWait"]
+	known.CompareReference(t, 4)
 	known.CompareText(t, "*.md")
 }
 

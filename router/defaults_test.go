@@ -29,6 +29,10 @@ func TestDocumentedDefaults(t *testing.T) {
 	known.Add("router.BatchConfig", BatchConfig{MaxMessages: middleware.DefaultBatch})
 	known.Add("router.Retry", cfg.Retry)
 	known.Add("router.Retention", cfg.Retention)
+	// Packages middleware and inboxstore apply these defaults.
+	for _, name := range []string{"Retry.Interval", "Retry.MaxInterval", "Config.Accepted.Workers", "Config.Accepted.HandleTimeout"} {
+		delete(known, "router."+name)
+	}
 	known.CompareReference(t, 45)
 	known.CompareTables(t)
 	known.CompareText(t, "*.md")

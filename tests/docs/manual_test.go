@@ -59,7 +59,7 @@ func TestGuidesHaveNoReleaseHistory(t *testing.T) {
 		if name == "formats.md" { // identifies each storage format by its commit
 			continue
 		}
-		if name != "upgrading.md" { // a rolling upgrade involves two releases
+		if name != "upgrading.md" && name != "guarantees.md" { // these describe compatibility between releases
 			assert.Empty(t, history.FindAllString(text, -1), "%s: move release history to CHANGELOG.md", name)
 		}
 		for _, m := range hash.FindAllStringSubmatch(text, -1) {
