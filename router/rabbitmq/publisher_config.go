@@ -36,7 +36,7 @@ type PublisherConfig struct {
 	// One result is used for all nodes. During an outage, the function can be called ten times per
 	// second, so cache expensive credentials. While connecting, its error or a rejected login
 	// counts as a broker outage. It must be safe for concurrent use, and cannot be combined with
-	// Connection.AmqpConfig.SASL.
+	// Connection.AmqpConfig.SASL. Close cancels its context.
 	Credentials func(ctx context.Context) (username, password string, err error)
 	// AllowUnroutable treats a message as published even if no queue is bound for it. The broker
 	// discards such a message. This suits a fanout exchange that may have no subscribers yet. By

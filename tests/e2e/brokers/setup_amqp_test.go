@@ -1,5 +1,11 @@
 package brokers
 
+// Before you copy this setup, read its warnings in docs/transports.md. Further notes:
+//   - router.Parallel adds concurrency.
+//   - Nacked messages are redelivered immediately, and unacked messages after a crash.
+//   - Version 3 marks redeliveries, so the router can skip duplicates without opening a
+//     transaction. Version 2 does not, so each duplicate costs a transaction.
+
 import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill-amqp/v3/pkg/amqp"

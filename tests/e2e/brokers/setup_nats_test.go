@@ -1,5 +1,18 @@
 package brokers
 
+// Before you copy this setup, read its warnings in docs/transports.md. Further notes:
+//   - Nacked messages are redelivered immediately, and unacked messages after AckWait (30 s by
+//     default). When AckWaitTimeout expires, the handler's context is canceled and its transaction
+//     is rolled back.
+//   - SubscribersCount sets the number of messages in flight. router.Parallel is equivalent.
+//   - With a high maxPending, messages wait in the client's buffer until AckWait expires. A low
+//     value can leave subscriptions idle, because the server distributes messages randomly.
+//   - The router does not detect that createNATSConsumer was skipped.
+//   - JetStream.AutoProvision also uses the topic as the stream name. The error for a dot is
+//     "invalid stream name".
+//   - TrackMsgId does not replace the inbox. It drops duplicate publishes for a limited time, but
+//     does not prevent redeliveries.
+
 import (
 	"errors"
 	"time"

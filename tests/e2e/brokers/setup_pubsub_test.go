@@ -2,6 +2,12 @@
 
 package brokers
 
+// Before you copy this setup, read its warnings in docs/transports.md. Further notes:
+//   - Nacked messages are redelivered immediately, and unacked messages after a crash.
+//   - There is no ackTimeout, because the client extends the deadline while a handler runs, for up
+//     to ReceiveSettings.MaxExtension (60 min).
+//   - The publisher serves both ordered and unordered subscriptions.
+
 import (
 	"cmp"
 	"context"

@@ -2,6 +2,11 @@
 
 package brokers
 
+// Before you copy this setup, read its warnings in docs/transports.md. Further notes:
+//   - It needs createSQSQueue, classifyAWS and checkSQSLimits from setup_sqs_test.go.
+//   - account is the AWS account ID.
+//   - If a wrapper encodes messages, accept the warning that the original message causes.
+
 import (
 	"context"
 	"errors"

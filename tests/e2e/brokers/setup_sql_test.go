@@ -1,5 +1,17 @@
 package brokers
 
+// Before you copy this setup, read its warnings in docs/transports.md. Further notes:
+//   - A consumer group handles one message at a time. A nacked message is redelivered after 1 s.
+//     After a crash or rollback, the subscriber resumes from the last committed offset.
+//   - The subscriber's transaction stays open while the handler runs, and any handler on the same
+//     database can join it. Without joining, the handler needs a second connection. In both cases,
+//     it must finish within AckDeadline (30 s by default).
+//   - With PostgreSQLQueueSchema (v4.1.2), the subscriber fetches 100 messages by default, and
+//     removes them all if one is acked. The router therefore warns unless SubscribeBatchSize is 1.
+//   - Prefer the outbox's scheduled messages to NewDelayedPostgreSQLSubscriber. If you replace its
+//     SchemaAdapter to set the batch size, copy its GenerateWhereClause, or messages arrive without
+//     their delays.
+
 import (
 	"database/sql"
 	"time"

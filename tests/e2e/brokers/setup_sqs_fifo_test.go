@@ -2,6 +2,10 @@
 
 package brokers
 
+// Before you copy this setup, read its warnings in docs/transports.md. Further notes:
+//   - MessageDeduplicationId is random, so that SQS also delivers a republished message.
+//   - router.Parallel handles different groups concurrently, and keeps the order within each group.
+
 import (
 	"cmp"
 	"context"

@@ -2,6 +2,16 @@
 
 package brokers
 
+// Before you copy this setup, read its warnings in docs/transports.md. Further notes:
+//   - A subscription handles one message at a time. router.Parallel adds concurrency.
+//   - Nacked and unacked messages are redelivered after the VisibilityTimeout (30 s by default).
+//   - The publisher ignores the message's context, so only the HTTP client's timeout, such as 30 s,
+//     ends a call that hangs.
+//   - The payload is sent as text, and the ID and each metadata entry as an attribute. An HTTP
+//     caller can supply two of the trace context's entries: tracestate and baggage.
+//   - SQS forbids U+FFFE, U+FFFF, and the characters below U+0020 other than tab, CR and LF.
+//   - AWS itself checks the size and the attribute names, and classifyAWS recognizes those errors.
+
 import (
 	"context"
 	"errors"
