@@ -80,7 +80,8 @@ type Config struct {
 	// If that process forwards only some topics, list "publish_topic_not_forwarded".
 	//
 	// The forwarder also publishes the messages that other processes have inserted. Services
-	// that share the outbox table can limit their forwarders with Forwarder.Topics.
+	// that share the outbox table can limit their forwarders with Forwarder.Topics. They can also use
+	// separate outbox tables; see dialect.Names.
 	//
 	// Publish must return nil only after the broker has accepted the message. With watermill-amqp,
 	// set Publish.ConfirmDelivery. The caller is responsible for closing Publisher.
@@ -141,7 +142,8 @@ type Config struct {
 	// those names, set NewService after Retention.Processed has passed.
 	//
 	// Stored messages stay under the unprefixed name, because they may belong to another service.
-	// The router logs them at startup. To receive them, set SubscriberConfig.Consumer to that name.
+	// The router logs them at startup. To receive them, set SubscriberConfig.Consumer to that name,
+	// and leave Service set.
 	//
 	// If "handler" is paused, the first startup also pauses "service/handler", with the same operator
 	// and reason. From then on, each name is paused and resumed separately. Resume "handler" when no
@@ -158,7 +160,7 @@ type Config struct {
 
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for all subscribers.
 	// [SubscriberConfig] can override them. Both default to [Auto], which is on for every transport
-	// except the in-process GoChannel.
+	// except an unwrapped GoChannel.
 	//
 	// With the inbox off, a handler still runs in a transaction, and the tables of the configured
 	// stores must still exist.
@@ -217,9 +219,9 @@ type Config struct {
 	// until CloseTimeout.
 	//
 	// A message's timeout also runs during the wait. If the wait takes more than half of it and the
-	// handler may need more than the rest, the message is nacked at its deadline instead. The estimate
-	// is twice the handler's longest run in this process, without runs that hung. A handler that
-	// starts and then times out spends an attempt.
+	// handler may need more than the rest, the message is nacked at its deadline instead. This repeats
+	// until the wait is shorter. The handler is assumed to need twice its longest run in this process,
+	// without runs that hung. A handler that starts and then times out spends an attempt.
 	//
 	// Handlers that query the pool can still deadlock it in these cases:
 	//   - The pool has one connection. Raise its size.
@@ -280,6 +282,10 @@ type Retention struct {
 	// idempotency key, so that a later retry or replay is recognized as a duplicate. This comparison
 	// ignores the Config.Service prefix. A row of "service/handler" is also retained while "handler"
 	// has an unprocessed stored message with the same ID.
+	//
+	// A message that was stored without its key does not retain the row, so a late replay is not
+	// recognized as a duplicate. For example, the key function reads a payload that a middleware
+	// decrypts, and the message failed before that middleware ran.
 	Processed time.Duration
 	// Stored is how long a message stored with [inboxstore.Store.Accept] is retained, with its
 	// payload, after it is processed. A negative value means indefinitely. Defaults to 24 hours.

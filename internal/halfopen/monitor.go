@@ -5,6 +5,25 @@
 // interrupt COMMIT. So when a response is overdue, a [Watch] asks the server over a new connection
 // whether it is still working. If it is not, the watch closes the socket. The caller then sees an
 // ordinary lost connection.
+//
+// This covers the library's queries and every statement in a transaction that a unit of work begins,
+// on PostgreSQL, MySQL and MariaDB. While a response is more than 5 s overdue, the server's sessions
+// are listed every 5 s. If the server responds but is not running the call:
+//   - After about 10 s, the pool's idle connections are closed, and readiness fails until the call
+//     ends. A checkout is retried, later if pgxpool has a queue. So is BEGIN, except with pgxpool.
+//   - After about 30 s, any other call fails. That time doubles for an hour after each failure,
+//     unless a checkout or BEGIN has also gone unanswered.
+//
+// If the list is inconclusive, a call on a second connection must also go unanswered. This applies to
+// Galera, multi-primary Group Replication and standbys, and can apply to [Opaque] calls.
+//
+// With database/sql, a slow statement is interrupted about 30 s after the transaction's context is
+// canceled.
+//
+// With lib/pq, a prepared query outside a transaction is canceled after 10 s and repeated once. Its
+// connection can stay in use until the proxy closes it. Pool.CloseEnded limits that, and also closes
+// connections to another server. It cannot do so behind a pooler, or while the server process lives.
+// idle_session_timeout ends such a process.
 package halfopen
 
 import (

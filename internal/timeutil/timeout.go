@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Timeout limits the calls of a recurring job, such as claims. The limit is one minute, or twice the
-// duration of the previous call, so a job that needs longer eventually finishes. The zero value is ready to use.
+// Timeout limits the calls of a recurring job, such as claims, polls, reads of pauses and purges. The
+// limit is one minute or twice the duration of the previous call, whichever is longer, so a slow job
+// eventually finishes. The zero value is ready to use.
 type Timeout struct{ previous atomic.Int64 }
 
 // Start returns the context for one call. Call done when that call returns.
