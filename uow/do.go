@@ -64,12 +64,13 @@ func because(ctx context.Context, err error) error {
 // is canceled, Join rolls back to the savepoint. Join never commits; the caller does.
 //
 // native is a *sql.Tx or *sqlx.Tx, a pgx.Tx if the unit of work uses pgxuow, or a transport's
-// [Joined]. An ORM's wrapper, such as a bun.Tx, causes [ErrWrongType]. [Tx] returns the transaction
-// as it was passed, so a *sql.Tx cannot be retrieved as a *sqlx.Tx.
+// [Joined]. An ORM's wrapper, such as a bun.Tx or GORM's PreparedStmtTX, causes [ErrWrongType].
+// [Tx] returns the transaction as it was passed, so a *sql.Tx cannot be retrieved as a *sqlx.Tx.
 //
 // If the transaction is no longer usable, Join returns an [OpError] whose Op is "join". This
 // happens if the transaction had already ended, if fn ended it, or if the rollback to the savepoint
-// failed. In the last case, Join rolls back the whole transaction.
+// failed. In the last case, Join rolls back the whole transaction, so that the caller cannot commit
+// partial work.
 //
 // The library cannot tell when the caller commits, so [AfterCommit] returns [ErrJoined], and the
 // outbox forwarder finds new messages through a notification or poll.

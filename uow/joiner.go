@@ -11,11 +11,23 @@ import (
 //
 // Packages wmsqluow and wmsqlv4 provide the Joiners for watermill-sql v3 and v4.
 //
+// watermill-sql redelivers a nacked message in the same transaction. Without a savepoint, one failed
+// statement on PostgreSQL would make every later delivery in that transaction fail.
+//
 // After a handler's error, panic or failed statement, the library rolls back to a savepoint, and
 // retries in the same transaction until the ack deadline; see [BeforeDeadline]. A handler that runs
 // out of time runs again only after that deadline, in a new transaction. Failures are counted, and
 // messages are marked as dead, in separate transactions. If the drivers of the transport and the
 // unit of work differ, every delivery is nacked with [ErrWrongType].
+//
+// The whole transaction is rolled back instead after a serialization failure, a deadlock or a lost
+// connection. That also happens if a handler ignores the cancellation of its context, and is still
+// running halfway between the cancellation and the ack deadline. The transport then cannot commit
+// partial work. If a handler leaves the transaction unusable, the library logs the message ID.
+//
+// Without a Joiner, the router intercepts calls of TxFromContext. A wrapper around the subscriber
+// runs before the router. If it stores the transaction under another context key, reading that key
+// counts as such a call.
 //
 // Messages from the inbox table, such as replays and accepted messages, are not joined. They run in
 // a new transaction at the subscriber's isolation level, or a stricter one. watermill-sql's

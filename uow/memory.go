@@ -13,7 +13,7 @@ import (
 // in-memory stores. Commits, rollbacks, savepoints and hooks behave as they do with a database.
 //
 // There is no driver transaction, so [Tx] returns [ErrWrongType] and [UnitOfWork.Join] returns an
-// error.
+// error. If the handler runs SQL, create the in-memory stores on a SQLite unit of work instead.
 func NewMemory() *UnitOfWork { return New(memoryBeginner{}, memoryDialect) }
 
 var memoryDialect = dialect.Dialect{

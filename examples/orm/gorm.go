@@ -29,7 +29,8 @@ func (s gormShop) charge(msg *message.Message) error {
 	return tx.Create(&Charge{OrderID: string(msg.Payload)}).Error
 }
 
-// inTransaction returns a GORM session that uses the transaction carried by ctx.
+// inTransaction returns a GORM session that uses the transaction carried by ctx. GORM itself uses a
+// context only for cancellation.
 func inTransaction(ctx context.Context, db *gorm.DB) (*gorm.DB, error) {
 	tx, err := uow.Tx[*sql.Tx](ctx)
 	if err != nil {

@@ -38,7 +38,9 @@ import (
 //
 // Handlers run only during a call of a Harness method, one delivery at a time. Each method starts
 // any new handlers, and returns when nothing is left to do at the current time: committed outbox
-// messages are published, and published and accepted messages are delivered.
+// messages are published, and published and accepted messages are delivered. A scheduled timeout
+// therefore never overtakes a result by itself. Code that waits for a handler, such as a
+// request-reply call, blocks the test.
 //
 // A method fails the test if the router cannot start, if a delivery takes longer than
 // [router.Config.CloseTimeout], or if the handlers keep producing messages: a chain of 1,000

@@ -32,10 +32,12 @@ import (
 // By default, the harness creates and migrates a temporary SQLite database. To use another
 // database, set UnitOfWork, Inbox or Outbox. If only one of Inbox and Outbox is set, the router
 // does not use the other store. If neither is set, it uses both. The tables must be migrated, and
-// no other test or process may use them at the same time.
+// no other test or process may use them at the same time. Note that go test runs packages in
+// parallel. The unit of work can have any driver adapter and table names.
 //
 // New fails the test if the tables have unfinished messages, which the harness would consume.
-// Finished and dead messages of earlier tests are kept, and [Harness.Dead] omits them.
+// Finished and dead messages of earlier tests are kept, and [Harness.Dead] omits them. A test
+// leaves unfinished messages if it is killed, or ends before a retry or scheduled message is due.
 //
 // As in production, the harness does not publish a topic that Forwarder.Topics excludes. If only
 // Routes has publishers, it publishes only the topics of the routes.
