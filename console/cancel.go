@@ -22,6 +22,7 @@ func cancelAction(box, state string) (action, bool) {
 }
 
 // cancelable reports whether a message in this state may be in time for Cancel and Reschedule.
+// Those are pending and scheduled messages, and retrying inbox messages.
 func cancelable(inInbox bool, state string) bool {
 	return state == "pending" || state == "scheduled" || inInbox && state == "retrying"
 }

@@ -11,7 +11,7 @@ const countsWait = 100 * time.Millisecond
 
 // tabCounts returns the counts for the tabs of b, by state. It omits the counts that are not cached
 // by the deadline. It returns none if f has a filter other than the consumer, because the sampler
-// counts only by consumer.
+// counts only by consumer. The Processed and Published tabs have no count.
 func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]number {
 	consumer := f.Consumer
 	if f.Consumer = ""; f.Narrow() {

@@ -24,7 +24,8 @@ const eraseWord = "erase"
 // the outbox.
 type erasure struct{ inbox.Erasure }
 
-// erasureOf returns the selection of message d, which includes its originals.
+// erasureOf returns the selection of message d, which includes its originals. It excludes the
+// messages of other consumers and topics with the same ID.
 func erasureOf(d detail) erasure {
 	e := inbox.Erasure{MessageID: d.MessageID, Consumer: d.Consumer()}
 	if e.Consumer == "" {
@@ -129,6 +130,7 @@ func (c *console) erase(w http.ResponseWriter, r *http.Request, a Access) {
 
 // readErasure parses the form and reports whether it is valid. If not, it responds with the error.
 // It also removes the write deadline, because the duration of a scan depends on the table's size.
+// Config.Timeout does not limit an erasure or its dry run either.
 func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) (e erasure, ok bool) {
 	if !c.readForm(w, r, a) {
 		return e, false

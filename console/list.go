@@ -83,7 +83,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 }
 
 // cut reports whether a list of unfinished messages may be incomplete. Among the messages that have
-// an ordering key, such a list scans only the first 10,000.
+// an ordering key, such a list scans only the first 10,000. They are sorted by that key.
 func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
 	if t.most != mostOpen {
 		return false, nil

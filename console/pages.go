@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// now serves the overview: the summary, the failure groups and the consumers.
+// now serves the overview: the summary, the failure groups and the consumers. The page ends with a
+// list of the routers.
 func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 	span, ok := parseActivityRange(r.URL.Query().Get("range"))
 	if !ok {
@@ -83,7 +84,9 @@ func aside(fn func() error) <-chan error {
 	return result
 }
 
-// failures holds the failure groups of the inbox and the outbox.
+// failures holds the failure groups of the inbox and the outbox. On the Failures page, Replay,
+// Requeue and Discard apply to a group's dead messages, and "Retry now" applies to its retrying
+// messages.
 type failures struct {
 	in, out inbox.Failures
 	readAt  time.Time // set by the sampler

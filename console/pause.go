@@ -20,7 +20,8 @@ func (c *console) pauseForm(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 }
 
-// pause returns the handler that pauses a consumer or an outbox topic.
+// pause returns the handler that pauses a consumer or an outbox topic. The result warns if no
+// stored message matches the topic or prefix.
 func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {

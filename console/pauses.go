@@ -13,7 +13,9 @@ import (
 // missingFor is how long a missing table is remembered. Checking for it takes a transaction.
 const missingFor = 2 * time.Minute
 
-// pausesView holds the pauses of the inbox or the outbox.
+// pausesView holds the pauses of the inbox or the outbox. The overview shows each with its user,
+// time and reason. Lists and message pages show those that apply to them. A pause made by another
+// process appears after at most pace.details.
 type pausesView struct {
 	List            []inbox.Pause
 	Missing, Unread bool // the table is unavailable; the query failed or timed out

@@ -22,7 +22,9 @@ const (
 	previewWhole = 32 << 10
 )
 
-// preview is one line about a payload. It has either the payload's beginning or a note.
+// preview is one line about a payload. It has either the payload's beginning or a note. For a
+// binary payload, the note gives its size. A row without a message number, such as that of a
+// processed inbox message, has no preview.
 type preview struct{ Text, Note string }
 
 // head is the part of a message that its preview needs.

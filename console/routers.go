@@ -44,7 +44,7 @@ func (v routersView) purgeLag() (lag time.Duration) {
 	return lag
 }
 
-// routersCache holds the last result.
+// routersCache holds the last result. It expires after freshFor.
 type routersCache struct {
 	reading chan struct{} // a semaphore that guards the other fields
 	table   *activity.Routers

@@ -20,7 +20,7 @@ const (
 	// got.
 	lookTime = 150 * time.Millisecond
 	// briefSteps limits the scans for the first page of an unfiltered retrying or scheduled list.
-	// After this many, the page is shown even if it is not full.
+	// After this many, the page is shown even if it is not full. That covers about 1,500 rows.
 	briefSteps = 3
 	// mostFinished is the most rows that one query scans in a list of finished messages, such as
 	// dead or processed ones. mostOpen is the limit for unfinished messages. It is lower, because
@@ -72,7 +72,7 @@ func inFuture(state string) bool { return state == "scheduled" || state == "dela
 //
 // The lists can overlap. A stored retry whose backoff has expired is both retrying and pending, and
 // an inbox message can be both running and retrying. Canceled and erased messages are labeled in
-// the processed and published lists.
+// the processed and published lists. The URL selects a list, as in /inbox?state=retrying.
 var tabs = map[string][]tab{
 	"inbox": {
 		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older from to", []string{"replay", "discard"}},
@@ -94,6 +94,10 @@ var tabs = map[string][]tab{
 
 // formerTabs holds lists that earlier releases had, so that old bookmarks and forms still work.
 // Such a list appears in the tab bar only while the user is viewing it.
+//
+// "failing" has the inbox messages that have a recorded failure and are neither processed nor dead.
+// "delayed" has the scheduled and retrying messages that are not yet due, except those that the
+// broker will redeliver.
 var formerTabs = map[string][]tab{
 	"inbox": {
 		{"failing", "Retrying, by last failure", "Last failure", (*console).failing, mostFinished, "consumer topic error group older from to", nil},

@@ -38,7 +38,8 @@ type sample struct {
 }
 
 // sampler caches the overview and records the chart history. It samples from the first request
-// until an hour after the last.
+// until an hour after the last. All users share it. A sample takes up to four statements, and
+// loading the overview also takes one. The history is held only in the process's memory.
 type sampler struct {
 	pace  pace
 	look  func(context.Context) ([]standing, error)

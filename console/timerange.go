@@ -18,6 +18,9 @@ import (
 //
 // It applies to the time at which a message became dead, processed or published, to the last
 // failure of a retrying message, and otherwise to the due time.
+//
+// The lists, the Failures page and bulk actions take it from the URL parameters "from" and "to".
+// Pages and the audit log show it as absolute times in UTC. From must not be later than To.
 type timeRange struct {
 	from, to time.Time
 	now      time.Time // the time that ages such as "90m" are relative to

@@ -4,7 +4,8 @@ package inbox
 // published. It is not delivered again, and its ID stays in use until its row is purged.
 const StateCanceled State = "canceled"
 
-// ChangeResult is the result of canceling or rescheduling a message.
+// ChangeResult is the result of canceling or rescheduling a message. A call that is too late, or
+// finds no message, is not an error.
 type ChangeResult struct {
 	// InTime reports whether the message is now canceled or rescheduled, as requested. If it is
 	// false, nothing was changed, and State gives the reason.

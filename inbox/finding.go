@@ -113,7 +113,8 @@ type Finding struct {
 	LastError string
 	// By names the person who edited the message. It is set only for [StateEdited].
 	By string
-	// Erased reports whether the message's payload, metadata and error text have been erased.
+	// Erased reports whether the message's payload, metadata and error text have been erased. It stays
+	// set for as long as the message is deduplicated.
 	Erased bool
 	// Paused reports whether the message's consumer or outbox topic is paused. Blocked reports whether
 	// the message waits for another message with its ordering key. Both are set only for an unclaimed

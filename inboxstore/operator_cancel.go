@@ -30,6 +30,12 @@ import (
 // lock. It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. On MySQL and MariaDB, it fails if the message has changed since the
 // transaction's snapshot. The notes on locks of the outbox's Cancel also apply.
+//
+// A Subscriber claims more messages than it has workers, so a message that [Store.Find] reports as
+// running may still be canceled. If a retrying broker message has the idempotency key of an accepted
+// message, Cancel is too late once either has started.
+//
+// A canceled message's payload is retained like that of a processed message.
 func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
 	return s.change(ctx, changeRequest{consumer: consumer, id: messageID, cancel: true})
 }

@@ -50,6 +50,8 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 //     rescheduled loses the key, so later messages overtake it. A subscriber of unknown concurrency
 //     is treated this way until two of its deliveries overlap.
 //   - All others: with the concurrency of the router's Config.Accepted.Workers.
+//
+// A generated key looks like `(paused backlog of "orders")`.
 func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err error) {
 	if err := checkPause(s.Validate(), consumer); err != nil {
 		return false, err

@@ -128,7 +128,8 @@ func SetOrderingKey(msg *message.Message, key string) {
 }
 
 // SetIdempotencyKey attaches a tenant and an idempotency key to msg and keeps the other attached
-// fields. See [SetDetails].
+// fields. See [SetDetails]. With an empty key, it sets only the tenant, which [Store.Erase] can
+// select.
 func SetIdempotencyKey(msg *message.Message, tenant, key string) {
 	e := FromMessage("", msg)
 	e.Tenant, e.IdempotencyKey = tenant, key

@@ -24,6 +24,9 @@ type ForwarderConfig struct {
 	// to different brokers. The rows of other topics stay pending until another forwarder publishes
 	// them. Until then, each of them blocks the later rows with its ordering key. Defaults to every
 	// topic.
+	//
+	// In a router, the filter limits Config.Publisher and every route, and router.New returns an error
+	// if it leaves none of them a topic.
 	Topics TopicFilter
 	// Batch is the claim size: the maximum number of rows that one claim leases. A running
 	// forwarder leases up to twice this many rows at a time. Batch must be between 1 and 10,000.
@@ -200,7 +203,7 @@ func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 // unclassifiedPolicy returns the policy for unclassified errors that count as rejections.
 //
 // The table stores a count but not the time of the first failure, so the default limit is the
-// number of retries that fit into [unclassifiedWindow].
+// number of retries that fit into [unclassifiedWindow]. That is about 360 with the default backoff.
 func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 	if c.MaxRejections != 0 {
 		return c.rejectedPolicy(0)

@@ -35,6 +35,9 @@ import (
 // Read or Serializable on PostgreSQL, a concurrent claim causes a serialization failure, so retry the
 // transaction. On MySQL, MariaDB and SQLite, the connection's lock timeout replaces LockWait.
 //
+// Cancel sees the messages that were added earlier in the same transaction. A rollback undoes the
+// cancellation.
+//
 // Cancel returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. The transaction then remains usable. A producer that cannot read
 // outbox_messages_marks skips a duplicate of a canceled message without ErrConflict.

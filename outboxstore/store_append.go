@@ -34,7 +34,8 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", int(o))
 }
 
-// Result is the result of appending one envelope.
+// Result is the result of appending one envelope. The Append methods report a conflict here instead
+// of returning [ErrConflict].
 type Result struct {
 	Outcome Outcome
 	// Envelope is the caller's envelope, with the same Message pointer, if a new row was inserted.

@@ -52,6 +52,10 @@ type Recurring struct {
 	//   - "*/10 * * * * *": every 10 seconds
 	//   - "@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually": at the start
 	//     of the period. A week starts on Sunday.
+	//
+	// After a change of Cron, a missed tick is sent only if both expressions have it and it is less
+	// than a minute late. After a change of Location, none is sent. Another spelling of the same
+	// times is not a change.
 	Cron string
 	// Location is the time zone of Cron. A fixed time that daylight saving skips fires once, at the
 	// change. A fixed time that is repeated fires only the first time. An expression whose minute or

@@ -19,7 +19,8 @@ type Kind int
 
 // The kinds of events. In the outbox, they mean published, rejected and dead. Skipped duplicates,
 // broker outages, handlers without an inbox and messages that an operator gave up on are not
-// counted. Each failed immediate retry is counted.
+// counted. Each failed immediate retry is counted. A message counts as processed only after its
+// handler has committed.
 const (
 	Processed Kind = iota
 	Failed

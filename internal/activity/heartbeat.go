@@ -21,6 +21,7 @@ const (
 	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
 	firstHeartbeat = 5 * time.Second
 	pruneEvery     = 30 // heartbeats
+	// purgeLagPeriod is how often a router measures the purge lag that it reports.
 	purgeLagPeriod = 5 * time.Minute
 )
 

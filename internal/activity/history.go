@@ -22,7 +22,8 @@ const (
 	maxAttempts = 10
 	// countsRetention is how long counts are kept. Each consumer's last active hour is never purged.
 	countsRetention = 7 * 24 * time.Hour
-	// defaultErrorRetention applies to errors if dead messages are kept indefinitely.
+	// defaultErrorRetention applies to errors if dead messages are kept indefinitely. Otherwise they
+	// are purged after Retention.Dead.
 	defaultErrorRetention = 30 * 24 * time.Hour
 	// recordBackoff is how long no errors are recorded after a failed write, so that a missing or
 	// locked table does not slow down every failure.

@@ -19,6 +19,7 @@ const (
 	// Expiry is the age at which a heartbeat no longer shows a live router. It allows for one failed write.
 	Expiry = 2*period + period/2
 
+	// routersRead limits a read to the latest heartbeats.
 	routersRead = 2000
 	// Expired heartbeats are limited by age and by number.
 	expiredRetention = 7 * 24 * time.Hour
@@ -27,7 +28,8 @@ const (
 	pruneChunk = 50
 )
 
-// A Heartbeat is the last report of a router.
+// A Heartbeat is the last report of a router. Name consists of the router's Config.Service and
+// Config.Name.
 type Heartbeat struct {
 	ID, Name, Host string
 	Version        string // of the library

@@ -55,7 +55,8 @@ var (
 	Day  = Range{Minutes: 60, Periods: 24}
 )
 
-// Series is the activity of one consumer, or of the outbox.
+// Series is the activity of one consumer, or of the outbox. LastActive is the time of the latest
+// counted event, to within 10 s.
 type Series struct {
 	Periods    []Counts  // oldest first; nil if there was no activity in the range
 	LastActive time.Time // can be before the range

@@ -49,7 +49,8 @@ func NewBreakers(cfg Config) *Breakers {
 // Open stops publishing to a busy topic for a backoff. It reports whether the caller should log the
 // failure, which is true at most once per minute per topic.
 //
-// After each backoff, about one publish call per worker probes the topic.
+// After each backoff, about one publish call per worker probes the topic. With an EachPublisher,
+// each call can have several messages.
 func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -113,7 +114,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 		wait += b.yield
 	case t.several && stalled, !t.several && row.Attempt > stalledAfter:
 		// Add jitter to vary which row is tried first after the backoff. Each forwarder knows only
-		// its own failed attempts, so with a fixed order, some row might never be tried.
+		// its own failed attempts, so with a fixed order, some row might never be tried. The jitter also
+		// helps a forwarder that restarts often, such as a scheduled job.
 		wait += rand.N(2 * b.cfg.WriteLinger)
 	case t.several && failed:
 		wait += b.cfg.MinRetry

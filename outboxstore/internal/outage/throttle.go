@@ -150,7 +150,8 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 // history reports whether the row has failed before. known reports whether another row was
 // published after such a failure, which suggests that the broker as a whole is not the cause. A row
 // with a counted rejection is always known. So is a row that the throttle has no record of but that
-// has had more than [stalledAfter] attempts, for example before a restart.
+// has had more than [stalledAfter] attempts, for example before a restart. While its topic keeps
+// failing, a known row can wait minutes for its retry.
 func (th *Throttle) history(row Row) (failed, known bool) {
 	if at, ok := th.failed[row.Seq]; ok || row.Rejections > 0 {
 		return true, row.Rejections > 0 || at < th.successes
