@@ -108,9 +108,9 @@ func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]in
 // its snapshot.
 //
 // If two transactions accept the same message concurrently, the second waits for the first to end,
-// for at most [LockWait].
-// On MySQL, MariaDB and SQLite, the connection's lock timeout applies instead. If the original is
-// already committed, Accept does not wait, even while a handler is processing it.
+// for at most [LockWait], and then fails. On MySQL, MariaDB and SQLite, the connection's lock
+// timeout applies instead. If the original is already committed, Accept does not wait, even while a
+// handler is processing it.
 func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if _, err := s.conn(ctx); err != nil {
 		return nil, err

@@ -45,9 +45,9 @@ func (r *record) isUnchanged(known *record) bool {
 	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
 }
 
-// inheritKey gives r the tenant and idempotency key of the row that it replaces, if r has none. Otherwise
-// a replay would not recognize that another message with the key was processed, and an erasure by
-// tenant would miss the row. known may be nil.
+// inheritKey gives r the tenant and idempotency key of the row that it replaces, if r has none and
+// the payload is unchanged. Otherwise a replay would not recognize that another message with the key
+// was processed, and an erasure by tenant would miss the row. known may be nil.
 func (r *record) inheritKey(known *record) {
 	if known == nil || !bytes.Equal(known.message.Payload, r.message.Payload) {
 		return

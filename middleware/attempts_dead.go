@@ -37,7 +37,11 @@ import (
 //
 // The hook does not run if an operator gives up on the message, if its stored row cannot be
 // decoded, or if it goes from its broker to a dead-letter topic or exchange. It requires a store of
-// package inboxstore.
+// package inboxstore. A wrapper must pass the context of Bury on to that store, and the router warns
+// at startup if it cannot unwrap the store. Giving up lets an operator bypass a failing hook.
+//
+// A duplicate of a processed message does not become dead, so it runs no hook. The same applies to a
+// delivery that has lost its lease.
 //
 // Do not commit or roll back the transaction. A rollback is a failure of the hook. After a commit,
 // the message is dead and the hook is not retried, even if it returns an error.

@@ -176,7 +176,8 @@ func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 	return total
 }
 
-// unstoredBackoff returns the backoff to use after a failure to store a message as dead.
+// unstoredBackoff returns the backoff to use after a failure to store a message as dead. After the
+// schedule ends, its last delay repeats.
 func (p RetryPolicy) unstoredBackoff(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
 		return p.scheduled(attempts)

@@ -78,6 +78,14 @@ func (c SharedConfig) Validate() (err error) {
 // On PostgreSQL, the returned messages are inserted just before the commit. A later handler's SQL
 // therefore does not see them, and the insert runs with the last handler's role. Their content and
 // the order of each key are unaffected. Published and appended messages are inserted immediately.
+//
+// Locks are held until the shared commit, so a handler must not wait for an earlier message's lock.
+// Examples are a mutex that is unlocked after the commit, and an updated row that the handler
+// accesses through a second connection. A timeout middleware starts counting at the delivery, so its
+// time includes the earlier messages.
+//
+// If a handler returns the error of its refused Commit call, its message is handled again in a
+// separate transaction. A COMMIT statement voids the guarantees of the other messages.
 func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.HandlerMiddleware {
 	if err := cfg.Validate(); err != nil {
 		return func(message.HandlerFunc) message.HandlerFunc {

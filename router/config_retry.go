@@ -32,6 +32,7 @@ type Retry struct {
 	// Defaults to 2 seconds, 10 seconds, 1 minute, 5 minutes, 30 minutes and 2 hours. The default
 	// applies only if MaxAttempts is unset. It omits delays longer than half of
 	// Retention.Processed, or half of Retention.Dead if Retention.Processed is negative.
+	// If you configure a longer delay, the router does not start.
 	Pauses []time.Duration
 	// Aside selects whether later messages overtake a failed message during its backoff. With [On],
 	// they do. With [Off], they wait for the failed message, which preserves the order.

@@ -79,8 +79,8 @@ type SubscriberConfig struct {
 	// a batch handler.
 	//
 	// Sharing needs several messages in flight. A subscriber of package rabbitmq or kafka raises its default
-	// in-flight limit to match, unless its PrefetchCount is above 1. Other subscribers need [Parallel].
-	// watermill-kafka always delivers one message per partition.
+	// in-flight limit to match, unless its InFlight is set or its PrefetchCount is above 1. Other
+	// subscribers need [Parallel]. watermill-kafka always delivers one message per partition.
 	//
 	// Defaults to 1, which gives each message a separate transaction.
 	Batch int
@@ -106,10 +106,18 @@ type SubscriberConfig struct {
 	// A wrapper might impose an order, so it makes an unordered subscriber's ordering unknown; see
 	// [Configure]. [Parallel] makes a subscriber unordered, except for Kafka, watermill-sql and a
 	// stated order. A FIFO queue still orders each message group.
+	//
+	// Google Pub/Sub, and SQS and SNS topics that end in ".fifo", count as unordered, with a warning
+	// that retries can reorder messages. An unknown subscriber causes a warning when it first
+	// delivers concurrently. Combining OrderedByTopic with Parallel also causes a warning.
 	Ordered Switch
 	// Transport states how the subscriber delivers messages. Each field that is set overrides the
 	// subscriber's [transport.Describer] method and the router's inference. Ordered takes precedence over
 	// Transport.Ordering.
+	//
+	// The router recognizes Watermill's subscribers by import path, and reads their settings. Set
+	// Transport for any other subscriber, or for a setting that only the broker knows. A type that
+	// only shares the name of watermill-kafka's or watermill-sql's subscriber counts as ordered.
 	//
 	// For each unset field, the outermost wrapper that states it wins. State Unordered outside your
 	// wrappers, because a wrapper may add an order. The methods InOrder() bool, InFlight() int and

@@ -18,6 +18,12 @@ import (
 //   - concurrency is the number of messages in flight.
 //   - stored_messages reports whether the handler receives retries, replays and accepted messages.
 //   - on_failure is a [strategy].
+//   - isolation appears only if it is not the default.
+//   - ordering is ordered, by_key, unordered or unknown. Package rabbitmq reports by_key regardless
+//     of Ordered, but uses the strategy of an unordered subscriber unless Ordered is on.
+//   - ordering_key and on_dead report whether OrderingKey and a dead hook are set.
+//   - tries limits the handler runs per delivery, and backoff lists the delays between deliveries.
+//   - max_attempts is a number of failed deliveries, "unlimited" or "set by the broker".
 func (p *plan) logFields() watermill.LogFields {
 	policy, attempts, concurrency := p.brokerPolicy, "unlimited", "unknown"
 	if p.transport.Inbox {

@@ -106,6 +106,8 @@ func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	return b
 }
 
+// ackDelay returns the longest delay of a blocked message's ack: at most 10 seconds, and at most
+// half of the subscriber's ack deadline.
 func (p *plan) ackDelay() time.Duration {
 	return min(cmp.Or(p.transport.HoldLimit, transport.ShortHold), transport.ShortHold)
 }
@@ -153,7 +155,8 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 
 // limitToAckDeadline gives msg a deadline shortly before its subscriber stops waiting for the ack.
 // A slow handler then fails while its delivery can still be stored and acked. Otherwise the broker
-// would redeliver the message during its backoff.
+// would redeliver the message during its backoff. This applies to NATS, and the margin is at most
+// one second.
 func (s *subscription) limitToAckDeadline(msg *message.Message) {
 	if t := &s.plan.transport; t.CancelsAtDeadline && t.AckDeadline > 0 && s.plan.inbox {
 		deadline := min(t.AckDeadline, cmp.Or(t.CancelsAfter, t.AckDeadline))
