@@ -51,6 +51,8 @@ var (
 		Detail:  "The lookup for earlier messages with the same ordering key failed. The message stays unacked while the lookup is retried.",
 		Remedy:  "Check the database.",
 	}
+	// The store is the one that was passed to middleware.Chain.
+	//
 	// Strict: No effect, because failing a delivery would not make it safer.
 	logRetryQueueUnsupported = logline.Risk{
 		Event:   "chain_retry_queue_unsupported",
@@ -282,7 +284,7 @@ var (
 		Detail:  "Handler transactions hold connections while other callers wait for one. If a handler queries the pool directly, it is among those callers, and the pool is deadlocked.",
 		Remedy:  "Run the handlers' queries on the transaction from uow.Tx. Otherwise raise the pool size, and set SpareConnections to a positive number that covers their direct queries. Use leased mode for slow handlers.",
 	}
-	// The handlers are slow, blocked or deadlocked.
+	// Logged after 30 seconds. The handlers are slow, blocked or deadlocked; see the field "cause".
 	logHandlersStalled = logline.Info{
 		Event:   "handler_transactions_stalled",
 		Message: "WARNING: handler transactions are making no progress",

@@ -22,6 +22,8 @@ the service publishes.
 
 Message states:
   pending     stored and due, but not yet claimed by a process
+  blocked     waits for an earlier message with the same ordering key
+  paused      waits until its consumer or topic is resumed
   scheduled   stored with a future due time, and has not failed
   running     being handled or published
   retrying    has failed and will be delivered again

@@ -2,7 +2,7 @@ package identity
 
 import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
-// LogIDChanged is logged by package middleware, and enforced by a strict router.
+// LogIDChanged reports that a middleware changed the ID before the inbox received the message.
 //
 // Strict: The delivery fails. The message is retried, and then becomes a dead letter.
 var LogIDChanged = logline.Risk{

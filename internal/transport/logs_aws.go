@@ -4,6 +4,8 @@ import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
 // These lines report a message that SQS or SNS might not deliver unchanged. See [CheckAWS].
 var (
+	// The message exceeds a limit; see docs/limits.md#aws-message-limits.
+	//
 	// Strict: The message is rejected before it is sent.
 	logAWSMessageInvalid = logline.Risk{
 		Event:   "aws_message_invalid",

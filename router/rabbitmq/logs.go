@@ -85,6 +85,8 @@ var (
 		Detail:  "Messages have used half of the queue's delivery limit. They are moved to the inbox's retry queue and handled from there.",
 		Remedy:  "Check whether the service is crashing or restarting repeatedly.",
 	}
+	// RabbitMQ drops a message when it exceeds the limit.
+	//
 	// Strict: No effect, because failing a delivery would not make it safer.
 	logNearDeliveryLimit = logline.Risk{
 		Event:   "rabbitmq_near_delivery_limit",

@@ -27,10 +27,11 @@ type erasureJSON struct {
 	NotReached []string          `json:"not_reached"`          // other places that can still hold the data
 }
 
+// erasedJSON holds the counts for the inbox or the outbox.
 type erasedJSON struct {
-	Messages int `json:"messages"`
-	Canceled int `json:"canceled"`
-	Errors   int `json:"errors"`
+	Messages int `json:"messages"` // stored messages, except those that were already erased
+	Canceled int `json:"canceled"` // how many of them were unfinished or dead
+	Errors   int `json:"errors"`   // error texts that were stored apart from their messages
 }
 
 func EraseCommand(app *cli.App) *cobra.Command {

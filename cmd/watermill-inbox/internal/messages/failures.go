@@ -25,13 +25,13 @@ type failuresJSON struct {
 
 // failureGroupJSON is the JSON form of a group of failed messages.
 type failureGroupJSON struct {
-	Consumer  string     `json:"consumer,omitempty"` // empty for outbox messages that the broker rejected
+	Consumer  string     `json:"consumer,omitempty"` // inbox only
 	Topic     string     `json:"topic,omitempty"`    // outbox only
 	Error     string     `json:"error"`              // the value for --group
 	Dead      int        `json:"dead"`
 	Failing   int        `json:"failing"`         // number of retrying messages
-	First     *time.Time `json:"first_failed_at"` // based on the due time for retrying outbox messages
-	Last      *time.Time `json:"last_failed_at"`  // based on the due time for retrying outbox messages
+	First     *time.Time `json:"first_failed_at"` // earliest failure; for retrying outbox messages, based on the due time
+	Last      *time.Time `json:"last_failed_at"`  // latest failure; for retrying outbox messages, based on the due time
 	MessageID string     `json:"message_id"`      // of the group's latest message
 	Seq       int64      `json:"seq,omitempty"`   // of the latest message, unless that is a retrying inbox message
 	LastError string     `json:"last_error"`      // of the latest message

@@ -24,7 +24,7 @@ type findingJSON struct {
 	Sentence       string     `json:"sentence"`
 	State          string     `json:"state"`
 	StateName      string     `json:"state_name"`         // the state as text output names it
-	Consumer       string     `json:"consumer,omitempty"` // empty for the outbox
+	Consumer       string     `json:"consumer,omitempty"` // omitted for the outbox
 	Topic          string     `json:"topic,omitempty"`
 	MessageID      string     `json:"message_id"`
 	Tenant         string     `json:"tenant,omitempty"`

@@ -29,7 +29,7 @@ func inboxReplay(db *database.DB) operation {
 
 func inboxDiscardCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
-		"Permanently delete dead messages. A deleted message cannot be replayed.",
+		"Permanently delete dead messages. A deleted message cannot be replayed. For a pending or scheduled\nmessage, use \"inbox cancel\".",
 		func(db *database.DB) operation {
 			return operation{
 				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: hasDeadRow, removes: true,

@@ -42,7 +42,7 @@ them early cannot be undone.`,
 
 func outboxDiscardCommand(app *cli.App) *cobra.Command {
 	return outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
-		"Permanently delete dead messages. A deleted message cannot be requeued.",
+		"Permanently delete dead messages. A deleted message cannot be requeued. For a pending or scheduled\nmessage, use \"outbox cancel\".",
 		func(db *database.DB) operation {
 			return operation{
 				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Discard,

@@ -82,7 +82,8 @@ The command uses no cache. In JSON output, each line of the summary has one of t
     measured every 5 minutes.
   - incomplete: A query failed or timed out, the pauses are unavailable, or a read limit may hide
     failed messages.
-  - unknown_process: No heartbeat shows whether a process is running.`,
+  - unknown_process: A consumer has no heartbeat or was active after its heartbeat expired, or the
+    table of heartbeats is empty or unavailable.`,
 	}
 	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "inbox consumer to count; repeatable (default: all with stored messages)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

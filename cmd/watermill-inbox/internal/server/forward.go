@@ -43,9 +43,14 @@ func ForwardCommand(app *cli.App, version string) *cobra.Command {
 		Long: `Publish committed outbox messages to RabbitMQ, at least once. The forwarder runs until it receives
 SIGTERM or Ctrl-C.
 
-Use this command for producers that only insert outbox rows. A service that uses the library's
-router already runs a forwarder if its Config.Publisher is set. Any number of forwarders can share
-an outbox.
+Use this command for producers that only insert outbox rows; see
+docs/formats.md#insert-an-outbox-row.
+
+A service that uses the library's router already runs a forwarder if its Config.Publisher is set.
+Any number of forwarders can share an outbox.
+
+By default, a message goes to the default exchange with its topic as the routing key, so it reaches
+the queue with the topic's name.
 
 The exchanges and queues must already exist; the forwarder does not declare them. A message that is
 not routed to any queue counts as rejected, unless --allow-unroutable is set.
