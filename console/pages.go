@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// now serves the overview: the summary, the failure groups and the consumers.
+// now serves the overview: the summary, the failure groups and the consumers. The page ends with a
+// list of the routers.
 func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 	span, ok := parseActivityRange(r.URL.Query().Get("range"))
 	if !ok {
@@ -83,7 +84,9 @@ func aside(fn func() error) <-chan error {
 	return result
 }
 
-// failures holds the failure groups of the inbox and the outbox.
+// failures holds the failure groups of the inbox and the outbox. On the Failures page, Replay,
+// Requeue and Discard apply to a group's dead messages, and "Retry now" applies to its retrying
+// messages.
 type failures struct {
 	in, out inbox.Failures
 	readAt  time.Time // set by the sampler
@@ -92,7 +95,9 @@ type failures struct {
 func (f failures) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 
 // group reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
-// slow when each has a million failures.
+// slow when each has a million failures. In the outbox, the read limit applies separately to
+// unpublished messages with and without an ordering key. It includes pending and scheduled ones, so
+// the retrying count can be too low. A filter applies after the rows are read.
 func (c *console) group(ctx context.Context, f filter) (found failures, err error) {
 	if f.period.set() {
 		return c.groupRange(ctx, f)
@@ -137,6 +142,7 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 
 // searched limits a search by idempotency key. If no deduplication record has the key, the search
 // scans at most this many dead messages and this many retrying messages, so it can miss a match.
+// The limit applies only without the indexes of migration 5, and not to the CLI's find.
 const searched = 10_000
 
 // find serves the search by message ID or idempotency key.

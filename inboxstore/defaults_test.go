@@ -23,11 +23,18 @@ func TestDocumentedDefaults(t *testing.T) {
 		"LockWait":      testutil.FormatDefault(New(uow.NewMemory()).LockWait()),
 		"MaxBody":       testutil.FormatBytes(int(webhook.MaxBody)), "RetryAfter": testutil.FormatDefault(webhook.RetryAfter),
 	}
+	known.Add("inboxstore.SubscriberConfig.HandleTimeout", delivery.HandleTimeout)
+	known.Add("inboxstore.WebhookConfig.MaxBody", int(webhook.MaxBody))
+	known.Add("inboxstore.WebhookConfig.RetryAfter", webhook.RetryAfter)
+	known.Add("router.Config.Accepted.HandleTimeout", delivery.HandleTimeout)
+	known.Add("router.Config.Accepted.Workers", delivery.Workers)
+	known["inboxstore.LockWait"] = known["LockWait"]
+	known.CompareReference(t, 4)
 	known.CompareText(t, "*.md")
 }
 
 func TestDocumentedBounds(t *testing.T) {
-	page, err := os.ReadFile("../docs/configuration.md")
+	page, err := os.ReadFile("../docs/production.md")
 	require.NoError(t, err)
 	for _, row := range []string{
 		"| message ID, consumer, tenant, idempotency key, ordering key, topic | " + testutil.FormatBytes(inbox.MaxID) + " |",

@@ -34,7 +34,8 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("Outcome(%d)", int(o))
 }
 
-// Result is the result of appending one envelope.
+// Result is the result of appending one envelope. The Append methods report a conflict here instead
+// of returning [ErrConflict].
 type Result struct {
 	Outcome Outcome
 	// Envelope is the caller's envelope, with the same Message pointer, if a new row was inserted.
@@ -69,7 +70,8 @@ func (r *Result) applyMark(m mark) {
 // failure.
 //
 // If two transactions append the same message concurrently, the second waits for the first to end,
-// for at most [LockWait].
+// for at most [LockWait]. On MySQL, MariaDB and SQLite, the connection's lock timeout applies
+// instead.
 func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err

@@ -32,12 +32,18 @@ type Retry struct {
 	// Defaults to 2 seconds, 10 seconds, 1 minute, 5 minutes, 30 minutes and 2 hours. The default
 	// applies only if MaxAttempts is unset. It omits delays longer than half of
 	// Retention.Processed, or half of Retention.Dead if Retention.Processed is negative.
+	// If you configure a longer delay, the router does not start.
 	Pauses []time.Duration
 	// Aside selects whether later messages overtake a failed message during its backoff. With [On],
 	// they do. With [Off], they wait for the failed message, which preserves the order.
 	//
 	// Defaults to [Auto], which is Off for a subscriber that delivers in order and On for an
 	// unordered subscriber; see SubscriberConfig.Ordered.
+	//
+	// The first of these that is set applies: SubscriberConfig.Retry.Aside,
+	// SubscriberConfig.Ordered, Config.Retry.Aside. Turning on the first two together requires an
+	// OrderingKey. An explicit Off blocks the whole partition or topic, even with an OrderingKey. A
+	// message that the inbox delivers stays there during its backoff, regardless of Aside.
 	Aside Switch
 	// MaxAttempts is the number of failed deliveries after which a message is stored as dead in the
 	// inbox. The count survives restarts of the process and the broker. A negative value means no

@@ -21,10 +21,13 @@ const (
 	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
 	firstHeartbeat = 5 * time.Second
 	pruneEvery     = 30 // heartbeats
+	// purgeLagPeriod is how often a router measures the purge lag that it reports.
 	purgeLagPeriod = 5 * time.Minute
 )
 
-// A Reporter writes the heartbeats of one router.
+// A Reporter writes the heartbeats of one router. They omit handlers without an inbox, and a
+// standalone forwarder writes none. Without migration 6 or privileges on its table, the router
+// still runs, even with Strict, and heartbeats start once the table is available.
 type Reporter struct {
 	Work   *uow.UnitOfWork
 	Logger watermill.LoggerAdapter

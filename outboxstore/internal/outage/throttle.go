@@ -35,7 +35,8 @@ type topicThrottle struct {
 }
 
 // healthyFor is how long a successful publish counts as evidence that only some topics or messages
-// are failing, rather than the whole broker.
+// are failing, rather than the whole broker. The success must be on a topic that has not failed
+// since, or on the failing topic after its first ten failures.
 const healthyFor = time.Hour
 
 // Failure describes an unclassified error.
@@ -112,6 +113,9 @@ func (th *Throttle) MayDelay(topic string) bool { return th.topics[topic] != nil
 
 // Delay reports whether the row must be released without a publish call, and if so, its delay.
 // workers is the current limit of concurrent publish calls.
+//
+// A burst of untried rows gets about half of the workers. With 8 workers and 300 ms per failed
+// call, 100 failing rows delay the healthy rows of their topic by up to about 8 s.
 func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Duration, throttled bool) {
 	t, found := th.topics[row.Topic]
 	if !found {
@@ -146,7 +150,8 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 // history reports whether the row has failed before. known reports whether another row was
 // published after such a failure, which suggests that the broker as a whole is not the cause. A row
 // with a counted rejection is always known. So is a row that the throttle has no record of but that
-// has had more than [stalledAfter] attempts, for example before a restart.
+// has had more than [stalledAfter] attempts, for example before a restart. While its topic keeps
+// failing, a known row can wait minutes for its retry.
 func (th *Throttle) history(row Row) (failed, known bool) {
 	if at, ok := th.failed[row.Seq]; ok || row.Rejections > 0 {
 		return true, row.Rejections > 0 || at < th.successes

@@ -29,7 +29,7 @@ func inboxReplay(db *database.DB) operation {
 
 func inboxDiscardCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
-		"Permanently delete dead messages. A deleted message cannot be replayed.",
+		"Permanently delete dead messages. A deleted message cannot be replayed. For a pending or scheduled\nmessage, use \"inbox cancel\".",
 		func(db *database.DB) operation {
 			return operation{
 				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: hasDeadRow, removes: true,
@@ -109,6 +109,9 @@ It does not apply to:
   - running messages
   - messages that the broker will redeliver
   - messages that were stored with Accept and have never failed
+
+A message that has never failed then shows the error "given up before any attempt failed". JSON
+error fields and --error use the stored text, "waits behind a failed message of its ordering key".
 
 To see which messages --all selects, run "inbox list --state waiting".`,
 		func(db *database.DB) operation {

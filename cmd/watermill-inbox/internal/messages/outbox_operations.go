@@ -25,7 +25,7 @@ func outboxRetryCommand(app *cli.App) *cobra.Command {
 	failed := new(bool)
 	return withFailedFlag(failed, outboxOperationCommand(app, "retry [NUMBER...]", "Publish scheduled or retrying messages now",
 		`Make scheduled or retrying messages due now. A running forwarder publishes them. For dead messages,
-use "outbox requeue".
+use "outbox requeue". Each retry uses an attempt.
 
 Without --failed, filters and --all also select scheduled messages that have never failed. Publishing
 them early cannot be undone.`,
@@ -42,7 +42,7 @@ them early cannot be undone.`,
 
 func outboxDiscardCommand(app *cli.App) *cobra.Command {
 	return outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
-		"Permanently delete dead messages. A deleted message cannot be requeued.",
+		"Permanently delete dead messages. A deleted message cannot be requeued. For a pending or scheduled\nmessage, use \"outbox cancel\".",
 		func(db *database.DB) operation {
 			return operation{
 				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Discard,

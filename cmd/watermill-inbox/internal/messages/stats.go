@@ -18,13 +18,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// statsJSON is the output of stats. A count that reaches CountedUpTo is a lower bound.
+// statsJSON is the output of stats.
 type statsJSON struct {
-	Summary     []summary.Item   `json:"summary"`
+	Summary     []summary.Item   `json:"summary"` // empty if nothing needs attention; limited by --consumer
 	Outbox      outboxStatsJSON  `json:"outbox"`
-	Inbox       []inboxStatsJSON `json:"inbox"` // the requested consumers, or all with stored messages
-	CountedUpTo int              `json:"counted_up_to"`
-	Pauses      []pauseJSON      `json:"pauses,omitempty"`
+	Inbox       []inboxStatsJSON `json:"inbox"`            // the requested consumers, or all with stored messages
+	CountedUpTo int              `json:"counted_up_to"`    // 10,000; a count that reaches it is a lower bound
+	Pauses      []pauseJSON      `json:"pauses,omitempty"` // --consumer limits those of the inbox
 }
 
 type outboxStatsJSON struct {
@@ -39,7 +39,7 @@ type inboxStatsJSON struct {
 	Accepted int64  `json:"accepted"`
 	Leased   int64  `json:"leased"`
 	Dead     int64  `json:"dead"`
-	Waiting  int64  `json:"waiting"` // failed, with a retry scheduled
+	Waiting  int64  `json:"waiting"` // the column RETRYING+BLOCKED
 }
 
 func StatsCommand(app *cli.App) *cobra.Command {
@@ -62,16 +62,28 @@ The headings are as follows. States that are joined with + are counted together.
   DEAD             has failed permanently or exhausted its attempts; see "failures"
   OLDEST AGE       how long the oldest unclaimed outbox message has been due
 
-A message from a broker is stored in the inbox when it fails or is blocked. It then counts as
-RETRYING+BLOCKED whenever it is neither dead nor processed. This includes the time after a replay
-and while a retry is running.
+A message from a broker is stored in the inbox when it fails, is blocked or arrives during a pause.
+It then counts as RETRYING+BLOCKED whenever it is neither dead nor processed. This includes the time
+after a replay and while a retry is running.
 
 A message that the service stored with Accept counts as PENDING while it is blocked.
 
 The broker's backlog is not counted. A failed message that stays in the broker until its retry, as with
 watermill-sql, is counted only in the summary.
 
-A last table lists the paused consumers and outbox topics, if there are any.`,
+A last table lists the paused consumers and outbox topics, if there are any.
+
+The command uses no cache. In JSON output, each line of the summary has one of these kinds:
+
+  - no_live_process: All heartbeats of a consumer, or of a router without consumers, have expired.
+  - dead, retrying, paused: There are such messages, or pauses.
+  - old_backlog: A pending message has been due for over a minute.
+  - purge_lag: A row has outlived its retention and Retention.Every by over an hour. This is
+    measured every 5 minutes.
+  - incomplete: A query failed or timed out, the pauses are unavailable, or a read limit may hide
+    failed messages.
+  - unknown_process: A consumer has no heartbeat or was active after its heartbeat expired, or the
+    table of heartbeats is empty or unavailable.`,
 	}
 	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "inbox consumer to count; repeatable (default: all with stored messages)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
