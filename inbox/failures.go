@@ -12,6 +12,11 @@ type FailureGroup struct {
 	// and ID, and ##@## in place of each e-mail address. Status codes, as in "HTTP 503", are kept.
 	// If the first line ends with a colon, the line or list below it is included. A long
 	// pattern is shortened in the middle.
+	//
+	// A status code is a number from 100 to 599 that the surrounding words identify, as in
+	// "status=503", "code 402", "got 429" or "503 Service Unavailable". Any other value in that
+	// position becomes ##, as in "exit status ##". Possible quantities, as in "got 429 rows" or
+	// "expected 200, got 503", do not split a group.
 	Error string
 	// Dead is the number of dead messages in the group, and Failing is the number of retrying
 	// messages.

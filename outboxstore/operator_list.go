@@ -35,7 +35,7 @@ const (
 	// error.
 	Dead State = "dead"
 	// Edited rows hold the original version of a message that [Store.Edit] changed. They are
-	// retained for 30 days plus the retention of published rows.
+	// retained for 30 days plus the retention of published rows, or indefinitely if that is unlimited.
 	Edited State = "edited"
 )
 

@@ -104,8 +104,10 @@ type Config struct {
 	// Strict turns the warnings about an unsafe setup into errors. Those are the warnings about
 	// possible loss, duplication or reordering of messages, weakened retries, and unusable control
 	// tables. [Router.Run] then returns all of them in one error, before any message is handled or
-	// published. A problem that is found only at run time fails the delivery, and the message is
-	// retried or stored as dead. Set Strict in new services. By default these warnings are only logged.
+	// published. The effect of a problem that is found only at run time depends on its event; see
+	// docs/reference/log-events.md#strict.
+	//
+	// Set Strict in new services. By default these warnings are only logged.
 	//
 	// Watermill can close the Running channel before Run returns that error. Use [Router.Ready] for readiness.
 	// For a handler that is added later, RunHandlers returns the error, and the other handlers continue.

@@ -24,6 +24,8 @@ type SubscriberConfig struct {
 	// does not recognize duplicates of earlier messages.
 	//
 	// Defaults to the handler's name, prefixed with Config.Service.
+	//
+	// If the subscriber is an inbox subscriber for a named consumer, that name takes precedence.
 	Consumer string
 	// MessageID returns the ID by which a message is deduplicated. Defaults to the message's UUID.
 	//

@@ -114,6 +114,9 @@ func (h *handler) pausedAs(msg *message.Message) string {
 // A held message is nacked at the hold limit and held again, which has no effect on Kafka,
 // watermill-sql or GoChannel. If package rabbitmq has stopped consuming, the message instead stays
 // in its queue. With InFlight 1, each replica can store one more message before it stops.
+//
+// The hold is unlimited if a nack would discard the message. For other subscribers than those above,
+// it is also unlimited if their ack deadline is unknown, the inbox is on, and there is no Joiner.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p, d := &h.plan, delivery.In(msg.Context())
 	_, partitioned := introspect.Partition(d.Context)

@@ -38,6 +38,7 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 
 // checkJSONNull rejects servers whose JSON_TABLE reads a JSON null as the text "null". It runs a
 // test query, because the version numbers that forks and proxies report are unreliable.
+// MySQL before 8.0.21 has this defect, so startup and the CLI's check fail there.
 func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	const probe = `SELECT VERSION(), k IS NULL FROM JSON_TABLE('[{"key":null}]', '$[*]' COLUMNS (k VARBINARY(255) PATH '$.key')) AS g`
 	var version string

@@ -54,6 +54,9 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 // NeedsProbe reports whether the message must pass the application's middlewares before it is
 // stored. They take a probe for a success, so it runs only if they have changed an identity, or if an
 // idempotency key may depend on them. The arguments are those of [Record.WithOrigin].
+//
+// A key may depend on them if IdempotencyKey reads the context, or if no message has passed the
+// middlewares in this process yet.
 func (r Record) NeedsProbe(ctx context.Context, entered delivery.Snapshot) bool {
 	v := r.resolver
 	o := v.changes.of(r.Key.Consumer)

@@ -13,6 +13,7 @@ import (
 // consumer. The backlog then stays in the queue.
 
 // fillTimeout limits the wait for a full prefetch window, which a short queue never fills.
+// A message that is published to a nearly empty quorum queue during the cancel can use one delivery.
 const fillTimeout = time.Second
 
 // errSuspended ends a consumer that closes its channel to return its messages in order, usually
