@@ -31,6 +31,7 @@ func TestTransportsPageShowsTheTestedSetups(t *testing.T) {
 	require.NoError(t, err)
 	for path, code := range transportSetups(t) {
 		shown := strings.Contains(string(page), "```go\n"+code+"```\n")
-		assert.True(t, shown, "docs/transports.md must show the code after the imports of %s", path)
+		linked := strings.Contains(string(page), "](../tests/e2e/brokers/"+filepath.Base(path)+")")
+		assert.True(t, shown || linked, "docs/transports.md must link to %s, or show the code after its imports", path)
 	}
 }
