@@ -17,11 +17,11 @@ import (
 //
 // The attribute "state" of the depth gauges maps to the message states as follows:
 //
-//	Message state          Outbox    Stored with Accept   Stored from a broker
-//	pending or scheduled   pending   accepted             waiting
-//	running                leased    leased               waiting
-//	retrying               pending   waiting              waiting
-//	dead                   dead      dead                 dead
+//	Message state          | Outbox    | Stored with Accept   | Stored from a broker
+//	pending or scheduled   | pending   | accepted             | waiting
+//	running                | leased    | leased               | waiting
+//	retrying               | pending   | waiting              | waiting
+//	dead                   | dead      | dead                 | dead
 //
 // A message from a broker is counted only while it is in the inbox table, for example for a delayed
 // retry or a replay.
