@@ -4,7 +4,7 @@ import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 
 // These lines report a message that SQS or SNS might not deliver unchanged. See [CheckAWS].
 var (
-	// The message exceeds a limit; see docs/limits.md#aws-message-limits.
+	// The message exceeds a limit; see docs/transports.md#aws-message-limits.
 	//
 	// Strict: The message is rejected before it is sent.
 	logAWSMessageInvalid = logline.Risk{
