@@ -31,9 +31,15 @@ PACKAGES = $(patsubst $(LIBRARY)%,.%/...,$(shell GOWORK= go list -m -mod=readonl
 
 # The targets need this checkout's go.work, whatever the environment selects. A workspace rejects -mod=mod, and the last flag wins.
 export GOWORK :=
-ifneq ($(filter %-mod=mod,$(shell go env GOFLAGS 2>/dev/null)),)
-export GOFLAGS := $(shell go env GOFLAGS) -mod=readonly
+export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null)
+ifneq ($(filter %-mod=mod,$(GOFLAGS)),)
+GOFLAGS += -mod=readonly
 endif
+
+# With -trimpath, the build cache does not depend on the checkout's directory, so a new clone compiles only the
+# packages that differ. Code compiles and links faster without debug information, and the packages under tests/
+# also without inlining. These targets get the same flags, so that the linter and the tests share their builds.
+docs verify lint test test-extended: GOFLAGS += -trimpath -gcflags=all=-dwarf=false '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l' '-ldflags=-s -w'
 
 WITH_SERVICES := go run ./tests/services/run
 WITHOUT       := env -u WATERMILL_INBOX_POSTGRES_DSN -u WATERMILL_INBOX_AMQP_URL -u WATERMILL_INBOX_PGBOUNCER_DSN
@@ -107,7 +113,7 @@ test-matrix: ## Test on other server versions and on clusters; needs micromamba:
 lint: $(LINT) ## Run the linters, including the import rules
 	$(LINT) run --allow-parallel-runners $(PACKAGES)
 
-# The flags override those of .ci/run, so that the linter is compiled only once.
+# The flags override GOFLAGS, so that the linter is compiled only once.
 $(LINT):
 	GOBIN="$(CURDIR)/.bin/install" go install -trimpath=false -gcflags=all= '-ldflags=-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(LINT_VERSION)
 	mv .bin/install/golangci-lint $@

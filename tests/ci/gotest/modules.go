@@ -79,7 +79,8 @@ func (p plan) list(root string) (packages, error) {
 			continue
 		}
 		found.paths = append(found.paths, importPath)
-		found.builds[importPath] = build{oldest: p.oldest && modules[dir] == ".", noRace: slices.Contains(p.noRace, dir)}
+		noRace := slices.Contains(p.noRace, dir)
+		found.builds[importPath] = build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace}
 	}
 	return found, err
 }

@@ -11,7 +11,7 @@ type plan struct {
 	budget  time.Duration // on two cores with warm caches
 	flags   []string
 	exclude []string // packages that run only in the other tier
-	noRace  []string // packages built without the race detector
+	noRace  []string // packages built as in make test: without the race detector, and with the workspace's versions
 	oldest  bool     // the library is tested with the versions in its go.mod instead of the workspace's
 }
 
@@ -20,7 +20,7 @@ var (
 		name: "make test", budget: 5 * time.Minute, flags: []string{"-short"},
 		exclude: []string{
 			"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release", "tests/e2e/mysql",
-			"tests/e2e/patterns", "tests/e2e/kafka",
+			"tests/e2e/patterns", "tests/e2e/kafka", "tests/compat",
 		},
 	}
 	extended = plan{
@@ -29,7 +29,11 @@ var (
 		// Two packages cannot use it because of data races in dependencies: tests/e2e/health when watermill-amqp
 		// reconnects, and tests/e2e/brokers when watermill-nats closes a subscription during a delivery.
 		exclude: []string{"examples/checkout", "examples/console", "examples/cqrs", "examples/kafka", "examples/orm", "tests/docs", "tests/e2e/faults"},
-		noRace:  []string{"examples/orders", "tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/mysql", "tests/e2e/patterns", "tests/e2e/release"},
+		noRace: []string{
+			"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
+			"tests/e2e/cost", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
+			"tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release",
+		},
 	}
 )
 
