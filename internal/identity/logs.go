@@ -12,7 +12,9 @@ var LogIDChanged = logline.Risk{
 	Remedy:  "Compute the ID from the delivered message in the MessageID function.",
 }
 
-// LogIDAmbiguous is logged once per consumer. A strict router stores each such record as dead.
+// LogIDAmbiguous is logged once per consumer.
+//
+// Strict: The record becomes a dead letter. Correct MessageID, and replay it.
 var LogIDAmbiguous = logline.Risk{
 	Event:   "kafka_id_ambiguous",
 	Message: "WARNING: MessageID depends on a derived UUID",

@@ -146,6 +146,7 @@ func (v Defaults) CompareReference(t testing.TB, atLeast int) {
 
 // CompareTables checks the defaults in the manual's tables. An unknown setting fails the test.
 func (v Defaults) CompareTables(t testing.TB) {
+	compared := 0
 	for page, text := range Pages(t, "*.md") {
 		for _, table := range regexp.MustCompile(`(?m)^\| \w+ \| Default \|.*\n\|[-|]+\n((?:\|.*\n)+)`).FindAllStringSubmatch(text, -1) {
 			for row := range strings.Lines(table[1]) {
@@ -154,11 +155,13 @@ func (v Defaults) CompareTables(t testing.TB) {
 					full := v.find(name[1])
 					if assert.NotEmpty(t, full, "%s gives a default of %s, which no configuration here has", page, name[1]) {
 						v.compare(t, page, full, cells[1])
+						compared++
 					}
 				}
 			}
 		}
 	}
+	require.NotZero(t, compared, "no table of defaults is found in docs")
 }
 
 // CompareText checks the defaults given in parentheses on the manual pages whose file names match
