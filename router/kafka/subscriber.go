@@ -35,7 +35,8 @@ type SubscriberConfig struct {
 	// for a batch handler, and with four times router.SubscriberConfig.Batch if that is above 1.
 	InFlight int
 	// Unmarshaler decodes the records. If it returns a message without an ID, the subscriber derives
-	// the ID from the record. Defaults to [DefaultMarshaler].
+	// the ID from the record, unless router.SubscriberConfig.MessageID has a fallback ID.
+	// Defaults to [DefaultMarshaler].
 	Unmarshaler Unmarshaler
 	// Options are passed to franz-go, for example [kgo.DialTLSConfig] and [kgo.SASL]. The subscriber
 	// overrides the options for topics, the group's name, rebalance callbacks and commits. It rejects
