@@ -29,7 +29,7 @@ type PublisherConfig struct {
 	// Publish still returns an error if a context's transaction has ended or belongs to another unit
 	// of work. It also returns [uow.ErrNoTransaction] if the calling goroutine runs a handler or a Do
 	// callback whose context a message does not have. To commit a message separately there, give it
-	// [uow.Detach] of that context. A leased handler's messages are always buffered.
+	// [uow.Detach] of that context. A leased handler's messages are buffered, unless its outbox is off.
 	AutoCommit bool
 }
 
