@@ -52,7 +52,7 @@ func (m *copiesModel) verdict(tenant string, in *modelMessage) string {
 
 // Two tenants send, receive and erase messages in random order. They share IDs and payloads.
 func TestF5_ErasureOfCopiesMatchesModel(t *testing.T) {
-	cancelOnSQL(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		random, verdicts := rand.New(rand.NewPCG(1, 2)), map[string]int{}
 		pick := func(values ...string) string { return values[random.IntN(len(values))] }
 		f, o := newInboxFixture(t, s), newOutboxRig(t, s)

@@ -14,7 +14,7 @@ import (
 )
 
 func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
-	cancelOnSQL(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
 		f.tenant = ""
 		send := func(tenant, topic string, ids ...string) {

@@ -103,7 +103,7 @@ func TestF3_InboxChangeFollowsItsTransaction(t *testing.T) {
 }
 
 func TestF3_InboxCancelInJoinedTransaction(t *testing.T) {
-	cancelOnSQL(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.postpone("timeout", "")
 		for _, commit := range []bool{false, true} {
@@ -227,7 +227,7 @@ func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
 }
 
 func TestF3_F5_InboxFormerNames(t *testing.T) {
-	cancelOnSQL(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		old, renamed, ctx := newInboxFixture(t, s), newInboxFixture(t, s), t.Context()
 		renamed.consumer = "shop/billing"
 		old.redeliver("processed")

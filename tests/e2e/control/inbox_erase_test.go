@@ -259,7 +259,7 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 		work := uow.NewMemory()
 		run(t, stores{work: work, inbox: inboxstore.NewMemory(work)})
 	})
-	cancelOnSQL(t, run)
+	onSQL(t, run)
 }
 
 func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {

@@ -2,7 +2,6 @@ package control_test
 
 import (
 	"context"
-	"os"
 	"testing"
 	"time"
 
@@ -15,20 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// cancelOnSQL is like onSQL, for a scenario whose statements other tests already run on SQLite. The
-// race detector makes SQLite slow, so the extended tier omits it unless it uses full sizes.
-func cancelOnSQL(t *testing.T, run scenario) {
-	if testing.Short() || os.Getenv("WATERMILL_INBOX_FULL") != "" {
-		onSQL(t, run)
-		return
-	}
-	onEngines(t, run, "postgres", "mariadb")
-}
-
-// cancelOnStores is like cancelOnSQL, but adds the memory stores.
+// cancelOnStores is like onSQL, but adds the memory stores.
 func cancelOnStores(t *testing.T, run scenario) {
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	cancelOnSQL(t, run)
+	onSQL(t, run)
 }
 
 type inboxOperations interface {

@@ -30,7 +30,7 @@ func withRealClock(t *testing.T, run scenario) {
 		work := uow.NewMemory()
 		run(t, stores{work: work, inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work)})
 	})
-	cancelOnSQL(t, run)
+	onSQL(t, run)
 }
 
 func (f inboxFixture) awaitState(id string, state inbox.State) {

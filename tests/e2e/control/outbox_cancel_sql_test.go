@@ -32,7 +32,7 @@ func outboxExec(t *testing.T, db *sql.DB, statements ...string) {
 }
 
 func TestF3_OutboxCancelInAJoinedTransaction(t *testing.T) {
-	cancelOnSQL(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		o.add(outboxKeyed("order-1", "committed", "rolled back")...)
 		for id, end := range map[string]func(*sql.Tx) error{"committed": (*sql.Tx).Commit, "rolled back": (*sql.Tx).Rollback} {

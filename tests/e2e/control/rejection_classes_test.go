@@ -116,7 +116,7 @@ func TestC6_SlowReadOfTheCountDoesNotUseUpRejections(t *testing.T) {
 }
 
 func TestC6_F8_OperatorsResetBothCounts(t *testing.T) {
-	cancelOnSQL(t, func(t *testing.T, s stores) {
+	onSQL(t, func(t *testing.T, s stores) {
 		r, store := newClassRig(t, s), outboxstore.New(s.work)
 		changed := func(c outboxstore.Changed, err error) {
 			require.NoError(t, err)
@@ -142,7 +142,7 @@ func TestC6_F8_OperatorsResetBothCounts(t *testing.T) {
 
 func TestC6_FailuresWithoutAClassCountTowardTheLimit(t *testing.T) {
 	t.Run("before migration 7", func(t *testing.T) {
-		cancelOnSQL(t, func(t *testing.T, s stores) {
+		onSQL(t, func(t *testing.T, s stores) {
 			up := func() { require.NoError(t, migrate.Up(t.Context(), s.db, s.work.Dialect())) }
 			require.NoError(t, migrate.BackTo(t.Context(), s.db, s.work.Dialect(), 6))
 			defer up() // other tests reuse the database
