@@ -67,6 +67,9 @@ func (e *executor) markInvalidDead(r identity.Record, cause error) (err error) {
 		if !unusable(cause) {
 			cause = errors.Join(cause, r.Key.Validate())
 		}
+		if r.Key.MessageID == "" && identity.HasDerivedUUID(e.entered.Message(e.ctx)) {
+			r.Key.MessageID = e.entered.UUID // a redelivery gets the same generated ID
+		}
 		random := r.Key.MessageID == ""
 		r = r.WithGeneratedID()
 		r.Details.Invalid = inbox.Clean(cause.Error(), shortErrorLength)

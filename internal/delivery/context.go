@@ -102,3 +102,15 @@ func (m masked) Value(key any) any {
 	}
 	return nil
 }
+
+// OnlyRouterValues returns ctx without any value but those of Watermill's router, such as the topic.
+func OnlyRouterValues(ctx context.Context) context.Context { return routerValues{ctx} }
+
+type routerValues struct{ context.Context }
+
+func (r routerValues) Value(key any) any {
+	if isRouterKey(key) {
+		return r.Context.Value(key)
+	}
+	return nil
+}

@@ -1,12 +1,12 @@
 package identity
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
@@ -19,8 +19,8 @@ func DerivedUUID(topic string, partition int32, offset int64, digest [8]byte) st
 	return fmt.Sprintf("%.180s/%d/%d/%x", topic, partition, offset, digest[:])
 }
 
-// hasDerivedUUID reports whether the UUID of msg is the [DerivedUUID] of its own record.
-func hasDerivedUUID(msg *message.Message) bool {
+// HasDerivedUUID reports whether the UUID of msg is the [DerivedUUID] of its own record.
+func HasDerivedUUID(msg *message.Message) bool {
 	digest := len(msg.UUID) - 16
 	if digest < 1 || msg.UUID[digest-1] != '/' {
 		return false
@@ -56,7 +56,8 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 	if with == without || idFor("") != without { // a random ID has never deduplicated a record
 		return "", false
 	}
-	probe = message.NewMessageWithContext(introspect.WithRecord(context.Background(), introspect.Record{Partition: -1, Offset: -1}), "", nil)
+	blank := introspect.WithRecord(delivery.OnlyRouterValues(msg.Context()), introspect.Record{Partition: -1, Offset: -1})
+	probe = message.NewMessageWithContext(blank, "", nil)
 	if idFor("") == without { // the ID says nothing about this record, so other records would get it too
 		return "", false
 	}
@@ -70,7 +71,7 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 // messageID calls MessageID, and prefers its [Fallback] to a derived UUID. The subscriber cannot do that
 // without package router, or if the fallback needs a value from a decorator.
 func (f Functions) messageID(msg *message.Message) string {
-	if hasDerivedUUID(msg) {
+	if HasDerivedUUID(msg) {
 		// A message without an ID is stored under a generated ID, so its replay uses the corrected function.
 		if id, ambiguous := Fallback(f.MessageID, msg); id != "" || ambiguous && LogIDAmbiguous.Rejected(f.Logger) {
 			return id
@@ -81,7 +82,7 @@ func (f Functions) messageID(msg *message.Message) string {
 
 // AmbiguousID reports whether msg has a derived UUID for which [Fallback] is ambiguous.
 func (f Functions) AmbiguousID(msg *message.Message) (ambiguous bool) {
-	if hasDerivedUUID(msg) {
+	if HasDerivedUUID(msg) {
 		_, ambiguous = Fallback(f.MessageID, msg)
 	}
 	return ambiguous

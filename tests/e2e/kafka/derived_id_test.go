@@ -93,7 +93,9 @@ func TestB16_ConstantFallbackIDIsReplaced(t *testing.T) {
 	t.Parallel()
 	s := newService(t, kafkatest.New(t, 1))
 	s.Produce(t, foreign("1"), foreign("2"))
-	s.run(withID(s.native(), func(m *message.Message) string { return cmp.Or(m.UUID, m.Metadata["source"]+"/"+m.Metadata["id"]) }), succeed)
+	s.run(withID(s.native(), func(m *message.Message) string {
+		return cmp.Or(m.UUID, message.SubscribeTopicFromCtx(m.Context())+"/"+m.Metadata["missing"])
+	}), succeed)
 	s.awaitCommitted(2)
 	require.Len(t, s.awaitProcessed(0), 2)
 }
@@ -126,6 +128,11 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 		s, stop := start(t, true)
 		s.awaitStored(inboxstore.Stored{Dead: 2})
 		stop()
+		s.commit(0)
+		stop = s.run(withID(s.native(), id), succeed)
+		s.awaitCommitted(2)
+		stop()
+		require.Equal(t, inboxstore.Stored{Dead: 2}, s.stored())
 		require.Empty(t, s.awaitProcessed(0))
 
 		s.run(withID(s.watermill(), fallbackID), succeed)
