@@ -292,44 +292,60 @@ var errDue = errors.New("the message's retry is due")
 // this message that blocks later messages with the same ordering key. That copy is deleted if next
 // succeeds.
 func (e *executor) deliver(hasCopy bool) ([]*message.Message, error) {
+	begun, ok, err := e.begin()
+	if !ok {
+		return nil, err
+	}
 	d := e.record.Delivery
-	if d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
+	d.Report(delivery.Unknown, nil)
+	sighting, produced, err := e.runSighted(e.next)
+	e.msg.SetContext(e.ctx)
+	e.observe(d)
+	if err != nil {
+		return nil, e.afterFailure(sighting, err, begun)
+	}
+	if outcome, _ := d.Outcome(); outcome == delivery.Unknown && (e.record.Details.Probed || d.Probed.Load()) {
+		return nil, e.markDroppedDead()
+	}
+	switch outcome, swallowed := d.Outcome(); {
+	case outcome == delivery.Unknown && d.HasInbox:
+		d.Report(delivery.Filtered, nil)
+	case outcome == delivery.Failed && d.Stored != nil:
+		return produced, e.markSwallowedDead(swallowed, begun)
+	case hasCopy && outcome != delivery.Failed:
+		e.retire()
+	}
+	if begun {
+		e.adjust("forget", e.store.Forget)
+	}
+	return produced, e.checkReuse(sighting)
+}
+
+// begin starts an attempt, and reports whether it was counted in advance. If ok is false, the message is
+// dead instead, and err is the result of the delivery.
+func (e *executor) begin() (counted, ok bool, err error) {
+	if d := e.record.Delivery; d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
 		cause := errors.New(d.Stored.Invalid)
 		d.Report(delivery.Failed, cause)
-		return nil, e.markInvalidDead(e.record, cause)
+		return false, false, e.markInvalidDead(e.record, cause)
 	}
 	begun := e.countBeforeStart()
 	e.number.start(begun)
 	if begun > e.policy.MaxAttempts && begun > 0 {
 		err := e.markDead(e.record.WithOrigin(e.ctx, e.entered), begun-1, errBegun, logDeadAfterCrashes)
 		if !errors.Is(err, inbox.ErrInFlight) {
-			return nil, err
+			return true, false, err
 		}
 		// The earlier delivery did not crash; it is still running. Continue to the inbox
 		// middleware, which detects the concurrent delivery and keeps the handler from running
 		// twice.
 	}
-	d.Report(delivery.Unknown, nil)
-	sighting, produced, err := e.runSighted(e.next)
-	e.msg.SetContext(e.ctx)
-	e.observe(d)
-	if outcome, _ := d.Outcome(); err == nil && outcome == delivery.Unknown && (e.record.Details.Probed || d.Probed.Load()) {
-		return nil, e.markDroppedDead()
-	}
-	if err == nil {
-		switch outcome, swallowed := d.Outcome(); {
-		case outcome == delivery.Unknown && d.HasInbox:
-			d.Report(delivery.Filtered, nil)
-		case outcome == delivery.Failed && d.Stored != nil:
-			return produced, e.markSwallowedDead(swallowed, begun > 0)
-		case hasCopy && outcome != delivery.Failed:
-			e.retire()
-		}
-		if begun > 0 {
-			e.adjust("forget", e.store.Forget)
-		}
-		return produced, e.checkReuse(sighting)
-	}
+	return begun > 0, true, nil
+}
+
+// afterFailure returns the result of a delivery for which next has returned err.
+func (e *executor) afterFailure(sighting identity.Sighting, err error, counted bool) error {
+	d := e.record.Delivery
 	d.Report(delivery.Failed, err)
 	// A part of a split message that is still running can overwrite that outcome.
 	defer e.summaries.Invalidate()
@@ -339,14 +355,14 @@ func (e *executor) deliver(hasCopy bool) ([]*message.Message, error) {
 	}
 	switch {
 	case errors.Is(err, inbox.ErrPhantom) && unsent(e.msg, e.record.Key) && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)):
-		return nil, e.markInvalidDead(e.record, unusableKey{inbox.ErrNoMessageID})
+		return e.markInvalidDead(e.record, unusableKey{inbox.ErrNoMessageID})
 	case inbox.Transient(err) && !unusable(err):
-		if begun > 0 {
+		if counted {
 			e.adjust("take back", e.store.Uncount)
 		}
-		return nil, e.uncounted(err)
+		return e.uncounted(err)
 	}
-	return nil, e.failed(sighting, err, begun > 0)
+	return e.failed(sighting, err, counted)
 }
 
 // errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited

@@ -60,25 +60,32 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 				return nil, Permanent(err)
 			}
 		}
-		ctx := msg.Context()
-		d := delivery.In(ctx)
-		if d == nil || !d.KeepIdentical || a.ids.OnlyUUID && msg.UUID == d.Entry().UUID || a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
-			return next(msg)
+		if skipped, err := a.skipIfStored(msg); skipped || err != nil {
+			return nil, err
 		}
-		key := keyOf(msg, a.cfg.InboxConfig)
-		if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil { // queueIfBlocked has checked the delivered ID
-			return next(msg)
-		}
-		stored, err := a.readCopy(uow.Detach(ctx), key)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
-		}
-		if stored.Message == nil || !introspect.IsSavedRecord(ctx, stored.KafkaValues) {
-			return next(msg)
-		}
-		skip(msg, a.metrics, key, nil, a.cfg.Logger)
-		return nil, nil
+		return next(msg)
 	}
+}
+
+func (a *attemptsStage) skipIfStored(msg *message.Message) (skipped bool, _ error) {
+	ctx := msg.Context()
+	d := delivery.In(ctx)
+	if d == nil || !d.KeepIdentical || a.ids.OnlyUUID && msg.UUID == d.Entry().UUID || a.readCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+		return false, nil
+	}
+	key := keyOf(msg, a.cfg.InboxConfig)
+	if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil { // queueIfBlocked has checked the delivered ID
+		return false, nil
+	}
+	stored, err := a.readCopy(uow.Detach(ctx), key)
+	if err != nil {
+		return false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	}
+	if stored.Message == nil || !introspect.IsSavedRecord(ctx, stored.KafkaValues) {
+		return false, nil
+	}
+	skip(msg, a.metrics, key, nil, a.cfg.Logger)
+	return true, nil
 }
 
 // warnOfAmbiguousID returns an error if Config.Strict rejects the warning.
@@ -137,13 +144,43 @@ func (e *executor) probeFailed() *delivery.Delivery {
 }
 
 // runSighted calls next, and records the delivery's payload and outcome.
-func (e *executor) runSighted(next message.HandlerFunc) (identity.Sighting, []*message.Message, error) {
+func (e *executor) runSighted(next message.HandlerFunc) (s identity.Sighting, produced []*message.Message, err error) {
 	d := e.record.Delivery
-	s := e.payloads.Arrive(d)
+	if s = e.payloads.Arrive(d); e.maySupersede(s) {
+		produced, err = e.runKeepingFailed(s, next)
+	} else {
+		func() {
+			defer e.payloads.Leave(s, d)
+			produced, err = next(e.msg)
+		}()
+	}
+	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
+		e.warnOfReuse()
+	}
+	return s, produced, err
+}
+
+// maySupersede reports whether Config.Strict may have to keep a failed message with this delivery's ID.
+func (e *executor) maySupersede(s identity.Sighting) bool {
+	d, suspect := e.record.Delivery, s.Contested
+	if d.Stored != nil { // only a separate row can have another payload
+		suspect = d.Stored.DeliveredID != ""
+	}
+	return suspect && e.keepsPayloads && e.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID)
+}
+
+// runKeepingFailed calls next, and keeps the failed message that its success supersedes. It reads that
+// message first, because the store hides it once the ID is processed.
+func (e *executor) runKeepingFailed(s identity.Sighting, next message.HandlerFunc) ([]*message.Message, error) {
+	d := e.record.Delivery
 	var failed identity.Copy
-	produced, err := func() (_ []*message.Message, err error) {
+	produced, err := func() ([]*message.Message, error) {
 		defer e.payloads.Leave(s, d)
-		if failed, err = e.readFailed(s); err != nil {
+		err := e.untilAvailable(func() (err error) {
+			failed, err = e.readCopy(uow.Detach(e.ctx), d.Entry().Key)
+			return err
+		})
+		if err != nil {
 			return nil, err
 		}
 		if failed.Message != nil {
@@ -154,26 +191,7 @@ func (e *executor) runSighted(next message.HandlerFunc) (identity.Sighting, []*m
 	if failed.Message != nil && identity.Supersedes(d, failed) && e.mayHaveCommitted(s) {
 		e.moveAfterCommit(e.record.Superseded(failed), mayBeProcessed(logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))))
 	}
-	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
-		e.warnOfReuse()
-	}
-	return s, produced, err
-}
-
-// readFailed returns the failed message with this delivery's ID, if Config.Strict may have to keep it. It
-// runs before the handler, because the store hides that message once the ID is processed.
-func (e *executor) readFailed(s identity.Sighting) (failed identity.Copy, err error) {
-	d, suspect := e.record.Delivery, s.Contested
-	if d.Stored != nil { // only a separate row can have another payload
-		suspect = d.Stored.DeliveredID != ""
-	}
-	if suspect && e.keepsPayloads && e.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID) {
-		err = e.untilAvailable(func() (err error) {
-			failed, err = e.readCopy(uow.Detach(e.ctx), d.Entry().Key)
-			return err
-		})
-	}
-	return failed, err
+	return produced, err
 }
 
 // superseding wraps next, and stores a failed message as checkReuse does if another payload takes its ID.

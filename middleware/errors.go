@@ -46,7 +46,7 @@ func readable(err error) (tame error) {
 // expired returns the error for a delivery whose context was canceled before its handler started.
 // If the cause was a timeout, expired also logs it with the message's ID. Without that log line, a
 // message that times out on every redelivery would go unnoticed.
-func (c UnitOfWorkConfig) expired(msg *message.Message, when string, err error) error {
+func (c *UnitOfWorkConfig) expired(msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err
@@ -83,17 +83,21 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 		produced, err := next(msg)
 		returned = true
 		if err != nil && ctx.Err() != nil && !inbox.Transient(err) && !errors.Is(err, delivery.ErrAckDeadline) {
-			d := delivery.In(ctx)
-			if d != nil && d.Stored != nil && d.Stored.TimedOut() {
-				return nil, fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
-			}
-			if outcome, _ := d.Outcome(); outcome == delivery.Failed && d.MissedAckDeadline() && !d.Shortened.Load() { // the handler has run
-				return nil, fmt.Errorf("%w: %w", delivery.ErrAckDeadline, err)
-			}
-			return nil, fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
+			return nil, explainInterruption(delivery.In(ctx), err)
 		}
 		return produced, err
 	}
+}
+
+// explainInterruption wraps the error of a canceled delivery. d may be nil.
+func explainInterruption(d *delivery.Delivery, err error) error {
+	if d != nil && d.Stored != nil && d.Stored.TimedOut() {
+		return fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
+	}
+	if outcome, _ := d.Outcome(); outcome == delivery.Failed && d.MissedAckDeadline() && !d.Shortened.Load() { // the handler has run
+		return fmt.Errorf("%w: %w", delivery.ErrAckDeadline, err)
+	}
+	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 }
 
 // isPaused reports whether the handler was not started because its consumer is paused.

@@ -120,15 +120,20 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 // logFailures returns a middleware that logs each failure with the message's UUID. It ignores
 // transient errors (see [inbox.Transient]) and errors caused by the cancellation of the delivery.
 func logFailures(cfg InboxConfig, logger watermill.LoggerAdapter, write func(watermill.LoggerAdapter, error, watermill.LogFields)) message.HandlerMiddleware {
+	log := func(ctx context.Context, msg *message.Message, err error) {
+		interrupted := errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Canceled)
+		if !inbox.Transient(err) && !interrupted {
+			write(logger, err, watermill.LogFields{
+				"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": cfg.Consumer(msg), "topic": message.SubscribeTopicFromCtx(ctx),
+			})
+		}
+	}
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
 			produced, err := next(msg)
-			interrupted := errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Canceled)
-			if err != nil && !inbox.Transient(err) && !interrupted {
-				write(logger, err, watermill.LogFields{
-					"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": cfg.Consumer(msg), "topic": message.SubscribeTopicFromCtx(ctx),
-				})
+			if err != nil {
+				log(ctx, msg, err)
 			}
 			return produced, err
 		}

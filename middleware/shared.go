@@ -188,8 +188,8 @@ type leader struct {
 const maxQueueWait = time.Second
 
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
-	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox), queued: time.Now()}
-	if m.key.Validate() != nil || !s.join(m) {
+	m, joined := s.admit(msg)
+	if !joined {
 		return s.single(m)
 	}
 	var v answer
@@ -209,6 +209,12 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 		return s.single(m)
 	}
 	return m.produced, nil
+}
+
+// admit identifies a message, and queues it unless it needs a separate transaction.
+func (s *sharer) admit(msg *message.Message) (_ *member, joined bool) {
+	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox), queued: time.Now()}
+	return m, m.key.Validate() == nil && s.join(m)
 }
 
 // single handles a message in a separate transaction.

@@ -331,16 +331,19 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
-		if err == nil {
-			return produced, nil
-		}
-		if unread := delivery.UnreadableIn(msg.Context()); unread != nil {
-			original, metadata := &delivery.In(msg.Context()).Original, message.Metadata{}
-			maps.Copy(metadata, original.Metadata)
-			metadata[metadataUnread] = cmp.Or(unread.Original, "unknown")
-			original.Metadata = metadata
+		if err != nil {
+			noteUnreadable(msg.Context())
 		}
 		return produced, err
+	}
+}
+
+func noteUnreadable(ctx context.Context) {
+	if unread := delivery.UnreadableIn(ctx); unread != nil {
+		original, metadata := &delivery.In(ctx).Original, message.Metadata{}
+		maps.Copy(metadata, original.Metadata)
+		metadata[metadataUnread] = cmp.Or(unread.Original, "unknown")
+		original.Metadata = metadata
 	}
 }
 

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -44,20 +45,36 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 		ctx := msg.Context()
 		d := delivery.In(ctx)
 		produced, err := next(msg)
-		outcome, cause := d.Outcome()
-		if err != nil && outcome == delivery.Failed && h.plan.startsOvertaking() && h.firstReport(logOvertaken.Event) {
-			logOvertaken.Log(h.router.logger, h.fields())
+		switch outcome, cause := d.Outcome(); {
+		case outcome != delivery.Failed:
+		case err != nil:
+			h.warnOfOvertaking()
+		case d.Stored == nil:
+			if err := h.checkSwallowed(ctx, msg, cause); err != nil {
+				return nil, err
+			}
 		}
-		if err != nil || outcome != delivery.Failed || d.Stored != nil || isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
-			return produced, err
-		}
-		if msg.Metadata[wm.ReasonForPoisonedKey] != "" || h.subscriberTx.Check(ctx) != nil { // the message is poisoned or redelivered
-			return produced, nil
-		}
-		if err := h.reportRisk(logErrorSwallowed, msg); err != nil {
-			return nil, errors.Join(cause, err)
-		}
-		return produced, nil
+		return produced, err
+	}
+}
+
+// checkSwallowed reports that a middleware has dropped cause. It returns an error if Config.Strict rejects that.
+func (h *handler) checkSwallowed(ctx context.Context, msg *message.Message, cause error) error {
+	if isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
+		return nil
+	}
+	if msg.Metadata[wm.ReasonForPoisonedKey] != "" || h.subscriberTx.Check(ctx) != nil { // the message is poisoned or redelivered
+		return nil
+	}
+	if err := h.reportRisk(logErrorSwallowed, msg); err != nil {
+		return errors.Join(cause, err)
+	}
+	return nil
+}
+
+func (h *handler) warnOfOvertaking() {
+	if h.plan.startsOvertaking() && h.firstReport(logOvertaken.Event) {
+		logOvertaken.Log(h.router.logger, h.fields())
 	}
 }
 

@@ -47,8 +47,8 @@ func (r *Router) attach() {
 func perHandler(compose func(h *handler, next message.HandlerFunc) message.HandlerFunc) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			h, ok := delivery.RouteIn(msg.Context()).Handler.(*handler)
-			if !ok {
+			h := handlerIn(msg.Context())
+			if h == nil {
 				return nil, pipeline.ErrContextLost
 			}
 			composed, ok := h.composed.Load(&next)
@@ -58,6 +58,12 @@ func perHandler(compose func(h *handler, next message.HandlerFunc) message.Handl
 			return composed.(message.HandlerFunc)(msg)
 		}
 	}
+}
+
+// handlerIn returns the handler of the delivery in ctx, or nil.
+func handlerIn(ctx context.Context) *handler {
+	h, _ := delivery.RouteIn(ctx).Handler.(*handler)
+	return h
 }
 
 // innerStages returns a middleware that adds the transaction, inbox and outbox middlewares to each

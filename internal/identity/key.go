@@ -33,17 +33,25 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	if d == nil || d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg) {
 		return f.compute(msg)
 	}
+	if d.Stored == nil {
+		key = f.compute(msg)
+	} else {
+		key = f.storedKey(d, msg)
+	}
+	d.Confirm(key)
+	return key
+}
+
+// storedKey returns the key of a message that the inbox delivers.
+func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.Key {
 	entry := d.Entry()
 	if !entry.Set {
 		entry.UUID = d.Original.UUID
 	}
 	switch {
-	case d.Stored == nil:
-		key = f.compute(msg)
 	case entry.Set && !hasFixedKey(d.Stored):
 		if given, ok := inbox.KeyFrom(msg.Context(), d.Stored.Key.Consumer, msg.UUID); ok && msg.UUID != entry.UUID && msg.UUID != d.Original.UUID {
-			key = derivedKey(d.Stored, given)
-			break
+			return derivedKey(d.Stored, given)
 		}
 		current, complete := f.estimate(d.Stored.Key.Consumer, msg)
 		first := d.IsFirst(current.MessageID)
@@ -52,14 +60,11 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 			// instead. Call it again without recovering, so that the panic fails this delivery.
 			current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
 		}
-		key = retryKey(d.Stored, entry.Key, current, complete, first)
+		return retryKey(d.Stored, entry.Key, current, complete, first)
 	case msg.UUID != entry.UUID && !IsReused(d.Stored.Key): // a middleware derived a new message from the delivered message
-		key = derivedKey(d.Stored, f.compute(msg))
-	default:
-		key = d.Stored.Key
+		return derivedKey(d.Stored, f.compute(msg))
 	}
-	d.Confirm(key)
-	return key
+	return d.Stored.Key
 }
 
 // ChangedID reports whether the application's middlewares have changed the ID of a message from a

@@ -71,14 +71,17 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 
 type (
 	// handlerRoom is the goroutine stack space that handling a message needs, including the calls into
-	// the database driver. The runtime rounds the stack up to 32 KiB.
-	handlerRoom [17 << 10]byte
+	// the database driver. The runtime rounds the stack up to 16 KiB.
+	handlerRoom [9 << 10]byte
 	// waitingRoom is enough for a message whose handler runs in the goroutine of a shared transaction.
-	waitingRoom [9 << 10]byte
+	// The stack then has 8 KiB.
+	waitingRoom [4 << 10]byte
 )
 
 // growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
 // message, and copying its stack at every doubling is expensive; see BenchmarkChain in package middleware.
+// For the same reason, the stages keep their rare cases in separate functions, whose large frames are not on
+// the stack while the handler runs.
 //
 // Entering the function reserves the array. Pass false, so that the array is not also cleared.
 //
