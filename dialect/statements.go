@@ -57,7 +57,8 @@ var known = map[string]contents{
 	"batch.sql": {
 		required: "begin_batch find_batch",
 		optional: []string{
-			"find_batch_first", // like find_batch, but also returns the original messages' IDs
+			"begin_batch_keyless", // a cheaper variant for messages without a tenant or idempotency key (Postgres)
+			"find_batch_first",    // like find_batch, but also returns the original messages' IDs
 			// guard makes every COMMIT fail until unguard runs, so that a handler cannot commit a
 			// transaction that several messages share (Postgres). In a dialect without these
 			// statements, each inbox row is instead inserted just before its handler runs, so that

@@ -28,7 +28,7 @@ package dialect
 // inbox_messages: the inbox rows, called the ledger in statement names.
 //
 //	inserted by
-//		batch.sql: begin_batch
+//		batch.sql: begin_batch, begin_batch_keyless (postgres)
 //		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
 //		inbox.sql: begin, begin_keyless (mysql)

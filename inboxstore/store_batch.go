@@ -130,33 +130,59 @@ func byIdentity(a, b []identity) int {
 
 // insertBatch inserts the rows that do not exist yet and marks their keys as Fresh.
 func (s *Store) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
-	list, err := json.Marshal(b.rows)
+	statement, args, err := s.insertStatement(b, wait)
 	if err != nil {
 		return err
 	}
 	var path *string
-	err = s.each(ctx, "begin_batch", []any{lockTimeout(wait), b.keys[0].Consumer, string(list)}, func(scan func(...any) error) error {
+	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
 		var fresh *string
 		if err := scan(&fresh, &path); err != nil || fresh == nil {
 			return err
 		}
-		var ids []string
-		if err := json.Unmarshal([]byte(*fresh), &ids); err != nil {
-			return err
-		}
-		for _, id := range ids {
-			i, given := b.slots[identities(inbox.Key{Consumer: b.keys[0].Consumer, MessageID: id})[0]]
-			if !given {
-				return fmt.Errorf("the database inserted message %q, which is not in the batch", inbox.Clean(id, inbox.MaxID))
-			}
-			b.results[i] = inbox.Fresh
-		}
-		return nil
+		return b.markFresh(*fresh)
 	})
 	if err != nil {
 		return err
 	}
 	return s.keepTables(ctx, deref(path))
+}
+
+// insertStatement returns the cheapest statement that inserts the rows of b.
+func (s *Store) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any, _ error) {
+	const keyless = "begin_batch_keyless"
+	args = []any{lockTimeout(wait), b.keys[0].Consumer}
+	if !s.has(keyless) || slices.ContainsFunc(b.rows, func(row wireKey) bool { return row.Tenant != "" || row.Key != nil }) {
+		list, err := json.Marshal(b.rows)
+		return "begin_batch", append(args, string(list)), err
+	}
+	ids := make([]string, len(b.rows))
+	for i, row := range b.rows {
+		ids[i] = row.ID
+	}
+	return keyless, append(args, textList(ids), len(ids)), nil
+}
+
+// markFresh marks the inserted keys. inserted is a JSON array of their message IDs, or "all".
+func (b *keyBatch) markFresh(inserted string) error {
+	if inserted == "all" {
+		for _, row := range b.rows {
+			b.results[row.slot] = inbox.Fresh
+		}
+		return nil
+	}
+	var ids []string
+	if err := json.Unmarshal([]byte(inserted), &ids); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		i, given := b.slots[identities(inbox.Key{Consumer: b.keys[0].Consumer, MessageID: id})[0]]
+		if !given {
+			return fmt.Errorf("the database inserted message %q, which is not in the batch", inbox.Clean(id, inbox.MaxID))
+		}
+		b.results[i] = inbox.Fresh
+	}
+	return nil
 }
 
 // findBatch reads the existing inbox rows that prevented the insert of some keys. If such a row has

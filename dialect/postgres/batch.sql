@@ -29,6 +29,26 @@ WITH bound AS MATERIALIZED (
 SELECT (SELECT json_agg(message_id)::text FROM staged),
        concat(left(set_config('lock_timeout', (SELECT before FROM bound), true), 0), current_schemas(false)::text);
 
+-- A cheaper begin_batch for messages without a tenant or idempotency key. If all rows were
+-- inserted, the first column is 'all' instead of an array.
+--
+-- Arguments: $1 lock wait timeout, $2 consumer, $3 JSON array of message IDs in the order of insertion,
+-- $4 the length of that array.
+-- name: begin_batch_keyless
+WITH bound AS MATERIALIZED (
+    SELECT current_setting('lock_timeout') AS before,
+        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
+        ELSE (least(extract(epoch FROM $1::text::interval),
+                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
+), staged AS (
+    INSERT INTO inbox_messages (consumer, message_id, tenant_id)
+    SELECT $2, g.id, '' FROM bound, json_array_elements_text($3::text::json) AS g(id)
+    ON CONFLICT DO NOTHING
+    RETURNING message_id
+)
+SELECT (SELECT CASE count(*) WHEN $4::int THEN 'all' ELSE json_agg(message_id)::text END FROM staged),
+       concat(left(set_config('lock_timeout', (SELECT before FROM bound), true), 0), current_schemas(false)::text);
+
 -- For each message that begin_batch skipped, looks up the inbox row with the same message ID or
 -- idempotency key. If two rows match, a row that is not leased is preferred. Returns the message's
 -- position n and the row's state. The state is NULL if the row no longer exists.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,6 +71,15 @@ func (s *inboxStatements) begin(t *testing.T) {
 		s.do(t, func(ctx context.Context) error {
 			outcomes, err := s.TryBeginBatch(ctx, keys)
 			require.Equal(t, []inbox.Outcome{inbox.Duplicate, want, want}, outcomes)
+			return err
+		})
+	}
+	var keyless []inbox.Key
+	for _, want := range [][]inbox.Outcome{{inbox.Fresh}, {inbox.Duplicate, inbox.Fresh}} {
+		keyless = append(keyless, inbox.Key{Consumer: hostile, MessageID: hostile + strings.Repeat("k", len(want))})
+		s.do(t, func(ctx context.Context) error {
+			outcomes, err := s.TryBeginBatch(ctx, keyless)
+			require.Equal(t, want, outcomes)
 			return err
 		})
 	}

@@ -28,6 +28,7 @@ var inboxOperations = []operation{
 			}
 			equal(inbox.Duplicate, must(f.in.TryBegin(ctx, sameKey)))
 			equal(inbox.Duplicate, must(f.in.TryBeginBatch(ctx, []inbox.Key{sameKey, plain, f.key()}))[0])
+			equal(inbox.Duplicate, must(f.in.TryBeginBatch(ctx, []inbox.Key{plain, {Consumer: subject.consumer, MessageID: f.id()}}))[0])
 			if _, end, err := f.in.TryBeginShared(ctx, []inbox.Key{f.key(), f.key()}); !errors.Is(err, errors.ErrUnsupported) {
 				check(err)
 				check(end(ctx))
