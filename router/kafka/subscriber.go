@@ -128,8 +128,9 @@ type Subscriber struct {
 	logger watermill.LoggerAdapter
 	open   *subscriptions // shared with the results of WithInFlight
 
-	forBatches bool // cfg.InFlight comes from WithBatches
-	options    optionValues
+	forBatches   bool // many messages are unacked together; see pollAcks
+	defaultLimit bool // cfg.InFlight comes from WithBatches
+	options      optionValues
 }
 
 type self = internal.Described
@@ -272,19 +273,16 @@ func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFli
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized := *s
 	sized.self, sized.cfg.InFlight = internal.Describe(&sized), min(max(n, 1), maxInFlight)
-	sized.forBatches = false
+	sized.forBatches, sized.defaultLimit = false, false
 	return &sized
 }
 
 // WithBatches is like WithInFlight with twice maxMessages, so that one batch can fill while another is
-// handled. It returns s if InFlight is set. The router calls it for batch handlers and shared transactions.
+// handled. It does not change an InFlight that is set. The router calls it for batch handlers and shared transactions.
 func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
-	if s.cfg.InFlight != 0 {
-		return s
-	}
-	sized := s.WithInFlight(2 * maxMessages).(*Subscriber)
-	sized.forBatches = true
-	return sized
+	batching := s.WithInFlight(cmp.Or(s.cfg.InFlight, 2*maxMessages)).(*Subscriber)
+	batching.forBatches, batching.defaultLimit = true, s.cfg.InFlight == 0 || s.defaultLimit
+	return batching
 }
 
 // Redelivered reports whether this process has delivered the message before. The router keeps such a

@@ -53,7 +53,7 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	}
 	q.keepsUnreadable = transport.OfferDecoder(ctx, q.decodeAgain)
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
-	if s.cfg.InFlight == 0 || s.forBatches {
+	if s.cfg.InFlight == 0 || s.defaultLimit {
 		transport.ReportDefaultInFlight(ctx)
 	}
 	return q

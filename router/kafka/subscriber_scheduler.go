@@ -119,7 +119,10 @@ func (s *scheduler) needsRecords() bool {
 	return s.isLow()
 }
 
-func (s *scheduler) isLow() bool { return len(s.ready) < s.inFlight+pollRecords && s.bytes < maxBytes }
+// isLow keeps enough records waiting that a recent [delivery.Summary] usually answers their lookups.
+func (s *scheduler) isLow() bool {
+	return len(s.ready) < 2*s.inFlight+pollRecords && s.bytes < maxBytes
+}
 
 // add appends records to a partition. next is the position after them and any transaction markers.
 func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
