@@ -55,11 +55,6 @@ func (e *executor) newProbe(ctx context.Context) *delivery.Delivery {
 // SkipStored implements [pipeline.Attempts].
 func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if !a.ids.OnlyUUID && a.ids.AmbiguousID(msg) {
-			if err := a.warnOfAmbiguousID(a.cfg.Consumer(msg)); err != nil {
-				return nil, Permanent(err)
-			}
-		}
 		if skipped, err := a.skipIfStored(msg); skipped || err != nil {
 			return nil, err
 		}
@@ -86,6 +81,18 @@ func (a *attemptsStage) skipIfStored(msg *message.Message) (skipped bool, _ erro
 	}
 	skip(msg, a.metrics, key, nil, a.cfg.Logger)
 	return true, nil
+}
+
+// ReportAmbiguousID implements [pipeline.Attempts].
+func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if a.ids.AmbiguousID(msg) {
+			if err := a.warnOfAmbiguousID(a.cfg.Consumer(msg)); err != nil {
+				return nil, Permanent(err)
+			}
+		}
+		return next(msg)
+	}
 }
 
 // warnOfAmbiguousID returns an error if Config.Strict rejects the warning.

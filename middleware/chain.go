@@ -164,7 +164,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		Transaction: UnitOfWork(cfg.UnitOfWork, cfg.Transaction),
 		Inbox:       Inbox(cfg.Inbox, cfg.InboxConfig),
 	}
-	s.SkipStored = s.Attempts.SkipStored
+	s.AmbiguousID, s.SkipStored = s.Attempts.ReportAmbiguousID, s.Attempts.SkipStored
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
 	if joined := cfg.Transaction; joined.Joiner != nil {
 		joined.Joiner = s.SubscriberTx.Join

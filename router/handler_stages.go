@@ -67,6 +67,9 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	if p.inbox {
 		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig())
 		s.SkipStored = s.Attempts.SkipStored
+		if s.CustomID {
+			s.AmbiguousID = s.Attempts.ReportAmbiguousID
+		}
 	}
 	h.warnOfSkippedDeadHook()
 	if p.inbox && h.decode.Load() != nil {

@@ -34,13 +34,25 @@ func HasDerivedUUID(msg *message.Message) bool {
 	return len(own) == len(msg.UUID) && own[:digest] == msg.UUID[:digest]
 }
 
-// Fallback returns the ID that messageID gives msg without its derived UUID, if the function puts
-// another value in the place of that UUID. Otherwise it returns "".
-//
-// ambiguous is set if the UUID changes the ID in any other way. No rule can then choose: for a function
-// that appends the UUID to a header, the UUID hides duplicates if the header names an event, and an empty
-// UUID loses messages if the header names a tenant.
-func Fallback(messageID func(*message.Message) string, msg *message.Message) (id string, ambiguous bool) {
+// UUIDUse describes how a MessageID function uses a derived UUID.
+type UUIDUse int
+
+const (
+	// UUIDIgnored means that the ID does not depend on the UUID.
+	UUIDIgnored UUIDUse = iota
+	// UUIDNeeded means that the function gives no usable ID without the UUID.
+	UUIDNeeded
+	// UUIDReplaced means that the function puts another value in the place of an empty UUID.
+	UUIDReplaced
+	// UUIDAmbiguous means that the UUID changes the ID in any other way. No rule can then choose: for a
+	// function that appends the UUID to a header, the UUID hides duplicates if the header names an event,
+	// and an empty UUID loses messages if the header names a tenant.
+	UUIDAmbiguous
+)
+
+// Fallback reports how messageID uses the derived UUID of msg. For [UUIDReplaced], it also returns the ID
+// that the function gives msg without that UUID.
+func Fallback(messageID func(*message.Message) string, msg *message.Message) (id string, use UUIDUse) {
 	probe := message.NewMessageWithContext(msg.Context(), "", msg.Payload)
 	probe.Metadata = msg.Metadata
 	idFor := func(uuid string) string {
@@ -50,22 +62,25 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 	}
 	without := idFor("")
 	if without == "" {
-		return "", false
+		return "", UUIDNeeded
 	}
 	with := idFor(msg.UUID)
-	if with == without || idFor("") != without { // a random ID has never deduplicated a record
-		return "", false
+	if with == without {
+		return "", UUIDIgnored
+	}
+	if idFor("") != without { // a random ID has never deduplicated a record
+		return "", UUIDNeeded
 	}
 	blank := introspect.WithRecord(delivery.OnlyRouterValues(msg.Context()), introspect.Record{Partition: -1, Offset: -1})
 	probe = message.NewMessageWithContext(blank, "", nil)
 	if idFor("") == without { // the ID says nothing about this record, so other records would get it too
-		return "", false
+		return "", UUIDNeeded
 	}
 	before, after, found := strings.Cut(with, msg.UUID)
 	if found && len(without) > len(before)+len(after) && strings.HasPrefix(without, before) && strings.HasSuffix(without, after) {
-		return without, false
+		return without, UUIDReplaced
 	}
-	return "", true
+	return "", UUIDAmbiguous
 }
 
 // messageID calls MessageID, and prefers its [Fallback] to a derived UUID. The subscriber cannot do that
@@ -73,17 +88,18 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 func (f Functions) messageID(msg *message.Message) string {
 	if HasDerivedUUID(msg) {
 		// A message without an ID is stored under a generated ID, so its replay uses the corrected function.
-		if id, ambiguous := Fallback(f.MessageID, msg); id != "" || ambiguous && LogIDAmbiguous.Rejected(f.Logger) {
+		if id, use := Fallback(f.MessageID, msg); use == UUIDReplaced || use == UUIDAmbiguous && LogIDAmbiguous.Rejected(f.Logger) {
 			return id
 		}
 	}
 	return f.MessageID(msg)
 }
 
-// AmbiguousID reports whether msg has a derived UUID for which [Fallback] is ambiguous.
-func (f Functions) AmbiguousID(msg *message.Message) (ambiguous bool) {
-	if HasDerivedUUID(msg) {
-		_, ambiguous = Fallback(f.MessageID, msg)
+// AmbiguousID reports whether msg has a derived UUID whose use is [UUIDAmbiguous].
+func (f Functions) AmbiguousID(msg *message.Message) bool {
+	if !HasDerivedUUID(msg) {
+		return false
 	}
-	return ambiguous
+	_, use := Fallback(f.MessageID, msg)
+	return use == UUIDAmbiguous
 }

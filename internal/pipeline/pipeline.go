@@ -48,6 +48,7 @@ type Stages struct {
 
 	Strict      message.HandlerMiddleware // fails a delivery that reveals a risk
 	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
+	AmbiguousID message.HandlerMiddleware // see [Attempts.ReportAmbiguousID]
 	SkipStored  message.HandlerMiddleware // see [Attempts.SkipStored]
 	Seen        message.HandlerMiddleware // skips a redelivered duplicate without a transaction
 	Transaction message.HandlerMiddleware // begins the transaction, or takes the lease
@@ -78,8 +79,11 @@ type Attempts interface {
 	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
 	StorePaused(msg *message.Message, next message.HandlerFunc) bool
 	// SkipStored is a stage inside the application's middlewares. It skips a repeated record that is
-	// retrying or dead under an ID from those middlewares. It also reports an ambiguous ID.
+	// retrying or dead under an ID from those middlewares.
 	SkipStored(next message.HandlerFunc) message.HandlerFunc
+	// ReportAmbiguousID is a stage inside the application's middlewares. It reports a record whose ID
+	// differs from its ID under watermill-kafka; see identity.UUIDAmbiguous.
+	ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc
 }
 
 // NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig) Attempts. Package middleware
@@ -102,7 +106,7 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
-	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName, s.SkipStored), transaction...)
+	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}

@@ -143,7 +143,7 @@ type subscriptions struct {
 }
 
 // NewSubscriber returns a subscriber. It does not connect to the brokers. If logger is nil, only
-// missing records are logged, with [log/slog].
+// missing records and changed IDs are logged, with [log/slog].
 func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subscriber, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err

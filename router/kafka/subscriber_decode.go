@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // decode returns the record to schedule for fetched.
@@ -78,15 +79,24 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 // setID gives msg the ID of its record, unless that would displace the fallback that the application's
 // MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
 func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
+	use := identity.UUIDNeeded
 	if msg.UUID = recordID(r); q.rules.MessageID != nil {
 		msg.SetContext(introspect.WithRecord(q.ctx, describe(r)))
-		if fallback, _ := identity.Fallback(q.rules.MessageID, msg); fallback != "" {
-			msg.UUID = ""
-			return
-		}
+		_, use = identity.Fallback(q.rules.MessageID, msg)
 	}
-	q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
+	switch {
+	case use == identity.UUIDReplaced:
+		msg.UUID = ""
+	case use == identity.UUIDNeeded && q.tookOver.Load():
+		// Only running the application's middlewares on an empty UUID would show whether they fill it in,
+		// and a middleware that deduplicates by UUID would then drop records.
+		q.idWarning.Do(func() { logIDsChanged.Log(logline.OrDefault(q.logger), errTookOver, q.fields()) })
+	default:
+		q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
+	}
 }
+
+var errTookOver = errors.New("another client has committed the group's offsets")
 
 func describe(r *kgo.Record) introspect.Record {
 	return introspect.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}

@@ -33,7 +33,9 @@ type subscription struct {
 	cluster         string // the cluster's ID
 	keepsUnreadable bool   // the router stores records that cannot be decoded
 	suspension      *transport.Suspension
-	idNotice        sync.Once // see setID
+
+	tookOver            atomic.Bool // a partition has started at an offset that another client committed
+	idNotice, idWarning sync.Once   // see setID
 
 	scheduler  *scheduler
 	member     atomic.Pointer[member] // nil until connect has succeeded

@@ -51,6 +51,7 @@ type assignment struct {
 	*partition
 	committed int64
 	metadata  string // of the commit from which fetching has started
+	resumed   bool   // fetching has started from a commit
 	oldest    int64  // the partition's first offset; read only while the position is unknown
 	end       int64  // -1 if unknown
 	backlog   int64  // the end at the first fetch; earlier records may have been delivered before
@@ -59,6 +60,8 @@ type assignment struct {
 
 // topicID is zero before Kafka 3.1.
 type topicID [16]byte
+
+const commitPrefix = "cluster "
 
 // commitMetadata names the topic in a commit. Most brokers store commits by the topic's name, so
 // they would apply a late commit for a deleted topic to its successor.
@@ -69,12 +72,18 @@ func (m *member) commitMetadata() string {
 	return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:])
 }
 
-func (m *member) metadataPrefix() string { return "cluster " + m.cluster + " topic " }
+func (m *member) metadataPrefix() string { return commitPrefix + m.cluster + " topic " }
 
 // isStale reports whether a commit belongs to a deleted topic. A commit from another cluster is
 // valid, because a mirroring tool has translated it. The caller holds the mutex.
 func (m *member) isStale(metadata string) bool {
 	return m.topicID != topicID{} && strings.HasPrefix(metadata, m.metadataPrefix()) && metadata != m.commitMetadata()
+}
+
+// isForeign reports whether a has started from the commit of another client, such as watermill-kafka.
+// The caller holds the mutex.
+func (m *member) isForeign(a *assignment) bool {
+	return a.resumed && m.topicID != topicID{} && !strings.HasPrefix(a.metadata, commitPrefix)
 }
 
 // join gives the subscription a new member.
@@ -161,7 +170,7 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 				return fmt.Errorf("read the offset of partition %d: %w", p.Partition, err)
 			}
 			if a := m.assigned[p.Partition]; a != nil {
-				if a.committed = p.Offset; p.Metadata != nil {
+				if a.committed, a.resumed = p.Offset, p.Offset >= 0; p.Metadata != nil {
 					a.metadata = *p.Metadata
 				}
 				m.scheduler.seek(a.partition, kgo.EpochOffset{Epoch: -1, Offset: p.Offset})

@@ -90,6 +90,9 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	a := m.assigned[p.Partition]
 	if a != nil && len(p.Records) > 0 {
 		a.end, a.backlog = p.LastStableOffset, cmp.Or(a.backlog, p.HighWatermark)
+		if m.isForeign(a) {
+			m.tookOver.Store(true)
+		}
 		if m.isStale(a.metadata) {
 			err, p.Records = kerr.OffsetOutOfRange, nil
 		}
@@ -139,7 +142,7 @@ func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
 	m.client.SetOffsets(map[string]map[int32]kgo.EpochOffset{m.topic: {number: to}})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	a.metadata, a.committed, a.backlog = "", -1, 0
+	a.metadata, a.resumed, a.committed, a.backlog = "", false, -1, 0
 }
 
 // schedule decodes the records for the scheduler, and returns their size.

@@ -148,6 +148,36 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 	})
 }
 
+func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
+	t.Parallel()
+	fillIn := func(m *message.Message) { m.UUID = fallbackID(m) }
+	for name, c := range map[string]struct {
+		first    func(*service) message.Subscriber
+		id       func(*message.Message) string
+		warnings int
+	}{
+		"switch":                  {first: (*service).watermill, warnings: 1},
+		"restart":                 {first: (*service).native},
+		"switch with a fallback":  {first: (*service).watermill, id: fallbackID},
+		"switch with an event ID": {first: (*service).watermill, id: middleware.CloudEventID},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newService(t, kafkatest.NewFake(t, 1))
+			for i, subscriber := range []func(*service) message.Subscriber{c.first, (*service).native} {
+				s.Produce(t, foreign(strconv.Itoa(2*i)), foreign(strconv.Itoa(2*i+1)))
+				stop := s.start(router.Config{}, func(r *router.Router) {
+					r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(fillIn))
+					r.AddConsumerHandler("c", s.Name, withID(subscriber(s), c.id), s.recording(succeed))
+				})
+				s.awaitCommitted(int64(2*i + 2))
+				stop()
+			}
+			require.Equal(t, c.warnings, s.log.Count("error", "kafka_ids_changed"), s.log)
+		})
+	}
+}
+
 func TestB16_StoredMessagesKeepTheirFallbackIDsAfterARollback(t *testing.T) {
 	t.Parallel()
 	s := newService(t, kafkatest.New(t, 1))
