@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"strconv"
+	"sync"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -146,6 +148,67 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 		s.awaitStored(inboxstore.Stored{})
 		require.Len(t, s.awaitProcessed(0), 1)
 	})
+}
+
+// Under Strict, an ambiguous record has no message ID, so a pause must not store or skip it under one.
+func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
+	t.Parallel()
+	id := func(m *message.Message) string { return m.Metadata["ce_id"] + m.UUID }
+	for name, strict := range map[string]bool{"warning": false, "Strict": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newService(t, kafkatest.New(t, 1))
+			// A paused subscriber delivers nothing, so each replica is paused after its first delivery has begun.
+			startAndPause := func() (stop func()) {
+				paused := make(chan error, 1)
+				pause := sync.OnceFunc(func() {
+					_, err := s.store.Pause(t.Context(), inbox.Pause{Name: "c"})
+					paused <- err
+				})
+				stop = s.start(router.Config{Strict: strict}, func(r *router.Router) {
+					r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(*message.Message) { pause() }))
+					r.AddConsumerHandler("c", s.Name, withID(s.native(), id), s.recording(succeed))
+				})
+				require.NoError(t, receive(t, paused))
+				return stop
+			}
+			resume := func() {
+				_, err := s.store.Resume(t.Context(), "c")
+				require.NoError(t, err)
+			}
+			requireUntouched := func(records int64) {
+				s.await(func() bool { return s.lag() == records })
+				require.Empty(t, s.awaitProcessed(0))
+				require.Zero(t, s.stored())
+			}
+
+			s.Produce(t, foreign("1"), foreign("1"))
+			stop := startAndPause()
+			requireUntouched(2)
+			stop()
+			require.LessOrEqual(t, s.Committed(t, s.Name), int64(0))
+
+			resume()
+			startAndPause()
+			s.Produce(t, foreign("1"))
+			requireUntouched(3)
+
+			resume()
+			s.awaitCommitted(3)
+			if strict {
+				require.Equal(t, inboxstore.Stored{Dead: 3}, s.stored())
+				require.Empty(t, s.awaitProcessed(0))
+				return
+			}
+			require.Zero(t, s.stored())
+			processed := s.awaitProcessed(3)
+			require.Len(t, processed, 3)
+			for offset, uuid := range processed {
+				require.Contains(t, uuid, "/0/"+strconv.Itoa(offset)+"/")
+			}
+			require.Equal(t, 1, s.log.Count("error", "kafka_id_ambiguous"), s.log)
+		})
+	}
 }
 
 func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
