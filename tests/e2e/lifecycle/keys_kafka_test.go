@@ -16,6 +16,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
 
+// idSource is how the records of a sequence are identified.
+type idSource string
+
+const (
+	watermillID idSource = "Watermill ID"
+	fallbackID  idSource = "fallback ID" // records have no Watermill ID, and MessageID falls back to eventIDHeader
+	derivedID   idSource = "derived ID"  // records have no ID, so the subscriber derives it
+
+	eventIDHeader = "event_id"
+)
+
 // keyedKafka gives each sequence a topic and a consumer group, both named like its queue.
 type keyedKafka struct {
 	t       *testing.T
@@ -23,9 +34,14 @@ type keyedKafka struct {
 }
 
 func (keyedKafka) draw(t *rapid.T, cfg *keyedConfig) {
-	cfg.Partitions, cfg.RecordKeys = pick(t, 1, 2), !oneIn(t, 3)
+	sources := []idSource{watermillID, fallbackID, derivedID}
+	topic := index(t, 2*len(sources)) // each source with 1 or 2 partitions
+	cfg.Partitions, cfg.IDs, cfg.RecordKeys = 1+topic/len(sources), sources[topic%len(sources)], !oneIn(t, 3)
 	cfg.Switches = cfg.RecordKeys && !oneIn(t, 2) // a switch changes only the subscriber
 	cfg.Nacks = !cfg.RecordKeys && oneIn(t, 2)    // without OrderingKey, this setting orders whole partitions
+	if cfg.Switches && cfg.IDs == derivedID {
+		cfg.IDs = fallbackID // watermill-kafka derives no IDs
+	}
 }
 
 func (b keyedKafka) topic(s *keyedSystem) *kafkatest.Topic {
@@ -43,6 +59,12 @@ func (b keyedKafka) publish(s *keyedSystem, msg *message.Message) error {
 	record, err := kafka.DefaultMarshaler{}.Marshal(s.queue, msg)
 	if err != nil {
 		return err
+	}
+	switch s.cfg.IDs {
+	case fallbackID:
+		record.Headers = []kgo.RecordHeader{{Key: eventIDHeader, Value: []byte(msg.UUID)}}
+	case derivedID:
+		record.Headers = nil
 	}
 	key := payloadOf(msg).Key
 	if record.Partition = int32(key % s.cfg.Partitions); s.cfg.RecordKeys {

@@ -1,6 +1,7 @@
 package lifecycle_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -109,6 +110,9 @@ func (s *keyedSystem) startReplica(replica int) error {
 	}
 	if s.serial[replica] || s.cfg.RecordKeys {
 		cfg.OrderingKey = nil
+	}
+	if s.cfg.IDs == fallbackID {
+		cfg.MessageID = func(msg *message.Message) string { return cmp.Or(msg.UUID, msg.Metadata.Get(eventIDHeader)) }
 	}
 	if s.cfg.Nacks {
 		cfg.Retry.Aside = router.Off

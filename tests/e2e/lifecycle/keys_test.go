@@ -30,7 +30,9 @@ func TestB15_OrderedKeysMatchModel(t *testing.T) {
 func TestB16_KafkaKeysMatchModel(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	t.Run("postgres", func(t *testing.T) { checkOrderedKeys(t, keyedKafka{t, kafkatest.New(t, 1)}, "switch") })
+	t.Run("postgres", func(t *testing.T) {
+		checkOrderedKeys(t, keyedKafka{t, kafkatest.New(t, 1)}, "switch", string(watermillID), string(fallbackID), string(derivedID))
+	})
 }
 
 func checkOrderedKeys(t *testing.T, broker keyedBroker, required ...string) {
@@ -57,8 +59,9 @@ type keyedConfig struct {
 	Nacks    bool // a failed message is nacked instead of stored in the retry queue
 	Switches bool // a restart switches the replica between parallel keys and one message at a time
 
-	Partitions int  // of the Kafka topic
-	RecordKeys bool // the record's key is the ordering key, instead of OrderingKey
+	Partitions int      // of the Kafka topic
+	RecordKeys bool     // the record's key is the ordering key, instead of OrderingKey
+	IDs        idSource // of the Kafka records
 }
 
 // keyedMachine applies operations to the system, and checks its progress against the published messages.
@@ -83,6 +86,9 @@ func newKeyedMachine(t *rapid.T, db *database, broker keyedBroker, counts covera
 	}}
 	broker.draw(t, &m.cfg)
 	m.logf("config: %s", describe(m.cfg))
+	if m.cfg.IDs != "" {
+		counts[string(m.cfg.IDs)]++
+	}
 	m.must(db.clear())
 	m.sys = newKeyedSystem(m.cfg, db, broker)
 	t.Cleanup(func() { m.must(m.sys.close()) })
@@ -124,6 +130,9 @@ func (m *keyedMachine) publish(t *rapid.T) {
 // duplicate publishes an earlier message again, as a forwarder does after a lost confirmation.
 func (m *keyedMachine) duplicate(t *rapid.T) {
 	n := index(t, len(m.keys))
+	if m.cfg.IDs == derivedID { // a second record has another ID, so it is a new message
+		return
+	}
 	m.duplicates++
 	m.record("duplicate", n)
 	m.must(m.sys.publish(n, m.keys))
