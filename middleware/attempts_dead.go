@@ -118,6 +118,12 @@ func (e *executor) bury(failed identity.Record, attempts int, counted bool, caus
 		skip(e.msg, e.metrics, r.Key, nil, e.cfg.Logger)
 		e.adjust("forget", e.store.Forget)
 		return nil
+	case errors.Is(err, delivery.ErrDuplicate):
+		// Only the first part may be processed, so the message is kept. Its hook could undo that part.
+		if part, assumed := failed.AssumedWhole(); assumed {
+			e.skipHook = true
+			return e.bury(part, attempts, counted, cause, line)
+		}
 	case err == nil:
 		e.rowID = r.Key.MessageID
 		e.forgetOuterID(r)

@@ -168,6 +168,13 @@ func (r Record) WithGeneratedID() Record {
 // Ambiguous reports whether different messages can have the ID of r.Key.
 func (r Record) Ambiguous() bool { return r.distinction != "" }
 
+// AssumedWhole reports whether r takes a changed ID for that of the whole message, although no probe has
+// confirmed that. It also returns the record without this assumption.
+func (r Record) AssumedWhole() (part Record, assumed bool) {
+	assumed, r.whole = r.whole && r.Ambiguous(), false
+	return r, assumed
+}
+
 // Distinct returns r with the ID of the message's row. An ambiguous ID gets a digest.
 func (r Record) Distinct() Record {
 	if r.Ambiguous() && r.Delivery.Stored == nil && !r.Details.GeneratedID {

@@ -2,9 +2,11 @@ package kafka_test
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -239,6 +241,31 @@ func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
 			require.Equal(t, c.warnings, s.log.Count("error", "kafka_ids_changed"), s.log)
 		})
 	}
+}
+
+// The processed ID may be only the first part of a split message, so the delivery cannot be skipped.
+func TestB16_DuplicateThatStrictRejectsDoesNotBlockItsPartition(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	var hooks atomic.Int32
+	onDead := func(context.Context, inbox.Dead) error { hooks.Add(1); return nil }
+	for i, strict := range []bool{false, true} {
+		s.Produce(t, foreign("1"))
+		stop := s.start(router.Config{Strict: strict, OnDead: onDead}, func(r *router.Router) {
+			r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+				return func(m *message.Message) ([]*message.Message, error) {
+					m.UUID = fallbackID(m)
+					return next(m)
+				}
+			})
+			r.AddConsumerHandler("c", s.Name, s.watermill(), s.recording(succeed))
+		})
+		s.awaitCommitted(int64(i + 1))
+		stop()
+	}
+	require.Equal(t, inboxstore.Stored{Dead: 1}, s.stored())
+	require.Len(t, s.awaitProcessed(0), 1)
+	require.Zero(t, hooks.Load(), "the hook would compensate for the processed message")
 }
 
 func TestB16_StoredMessagesKeepTheirFallbackIDsAfterARollback(t *testing.T) {
