@@ -23,12 +23,12 @@ var (
 		Detail:  "Their UUIDs are derived from their offsets, so the UUIDs do not reveal an event that is produced twice. A middleware or decorator that fills in empty UUIDs has no effect.",
 		Remedy:  "If the events have IDs, return them from MessageID.",
 	}
-	// It is logged once per subscription, after a switch from another client or a reset of the offsets. It needs Kafka 3.1.
+	// It is logged for the first such record after a switch from another client or a reset of the offsets. It needs Kafka 3.1.
 	logIDsChanged = logline.Error{
 		Event:   "kafka_ids_changed",
 		Message: "Kafka records now get derived UUIDs",
 		Detail:  "The records have no Watermill ID, so their UUIDs were empty under watermill-kafka. A middleware or decorator that fills in empty UUIDs now has no effect, and duplicates are then handled twice.",
-		Remedy:  "If the service has such code, move it to MessageID. Otherwise no action is needed.",
+		Remedy:  "If the service has such code, also return its IDs from MessageID.",
 	}
 	logConsumeFailed = logline.Error{
 		Event:   "kafka_consume_failed",

@@ -84,19 +84,20 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 		msg.SetContext(introspect.WithRecord(q.ctx, describe(r)))
 		_, use = identity.Fallback(q.rules.MessageID, msg)
 	}
-	switch {
-	case use == identity.UUIDReplaced:
+	if use == identity.UUIDReplaced {
 		msg.UUID = ""
-	case use == identity.UUIDNeeded && q.tookOver.Load():
-		// Only running the application's middlewares on an empty UUID would show whether they fill it in,
-		// and a middleware that deduplicates by UUID would then drop records.
-		q.idWarning.Do(func() { logIDsChanged.Log(logline.OrDefault(q.logger), errTookOver, q.fields()) })
-	default:
-		q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
+		return
+	}
+	q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
+	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
+	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
+	// Strict does not reject the record, because a reset of the offsets looks like a switch.
+	if use == identity.UUIDNeeded && q.switched.Load() && !q.switchReported.Swap(true) {
+		logIDsChanged.Log(logline.OrDefault(q.logger), errSwitched, q.fields())
 	}
 }
 
-var errTookOver = errors.New("another client has committed the group's offsets")
+var errSwitched = errors.New("the group has used another client before, or its offsets were reset")
 
 func describe(r *kgo.Record) introspect.Record {
 	return introspect.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}

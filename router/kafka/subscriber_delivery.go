@@ -34,8 +34,9 @@ type subscription struct {
 	keepsUnreadable bool   // the router stores records that cannot be decoded
 	suspension      *transport.Suspension
 
-	tookOver            atomic.Bool // a partition has started at an offset that another client committed
-	idNotice, idWarning sync.Once   // see setID
+	idNotice       sync.Once   // see setID
+	switched       atomic.Bool // a partition has started from a foreign commit; see member.isForeign
+	switchReported atomic.Bool
 
 	scheduler  *scheduler
 	member     atomic.Pointer[member] // nil until connect has succeeded

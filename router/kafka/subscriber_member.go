@@ -61,23 +61,33 @@ type assignment struct {
 // topicID is zero before Kafka 3.1.
 type topicID [16]byte
 
-const commitPrefix = "cluster "
+const (
+	commitPrefix = "cluster "
+	// switchedPrefix keeps a commit foreign until the switch is reported, which needs a record without an ID.
+	switchedPrefix = "switched "
+)
 
 // commitMetadata names the topic in a commit. Most brokers store commits by the topic's name, so
 // they would apply a late commit for a deleted topic to its successor.
 func (m *member) commitMetadata() string {
-	if m.topicID == (topicID{}) {
+	switch {
+	case m.topicID == topicID{}:
 		return ""
+	case m.switched.Load() && !m.switchReported.Load():
+		return switchedPrefix + m.topicMetadata()
 	}
-	return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:])
+	return m.topicMetadata()
 }
+
+func (m *member) topicMetadata() string { return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:]) }
 
 func (m *member) metadataPrefix() string { return commitPrefix + m.cluster + " topic " }
 
 // isStale reports whether a commit belongs to a deleted topic. A commit from another cluster is
 // valid, because a mirroring tool has translated it. The caller holds the mutex.
 func (m *member) isStale(metadata string) bool {
-	return m.topicID != topicID{} && strings.HasPrefix(metadata, m.metadataPrefix()) && metadata != m.commitMetadata()
+	metadata = strings.TrimPrefix(metadata, switchedPrefix)
+	return m.topicID != topicID{} && strings.HasPrefix(metadata, m.metadataPrefix()) && metadata != m.topicMetadata()
 }
 
 // isForeign reports whether a has started from the commit of another client, such as watermill-kafka.

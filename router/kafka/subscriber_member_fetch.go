@@ -91,7 +91,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	if a != nil && len(p.Records) > 0 {
 		a.end, a.backlog = p.LastStableOffset, cmp.Or(a.backlog, p.HighWatermark)
 		if m.isForeign(a) {
-			m.tookOver.Store(true)
+			m.switched.Store(true)
 		}
 		if m.isStale(a.metadata) {
 			err, p.Records = kerr.OffsetOutOfRange, nil

@@ -41,6 +41,8 @@ func TestB16_OnlyACommitForADeletedTopicIsStale(t *testing.T) {
 	require.Equal(t, "cluster a topic 01000000000000000000000000000000", m.commitMetadata())
 	require.True(t, m.isStale(of("a", 2).commitMetadata()))
 	require.False(t, m.isStale(m.commitMetadata()))
+	require.True(t, m.isStale("switched "+of("a", 2).commitMetadata()))
+	require.False(t, m.isStale("switched "+m.commitMetadata()))
 	require.False(t, m.isStale(of("mirror", 2).commitMetadata()))
 	require.False(t, m.isStale(of("a", 0).commitMetadata()), "a broker without topic IDs")
 	require.False(t, of("a", 0).isStale(m.commitMetadata()))

@@ -243,6 +243,22 @@ func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
 	}
 }
 
+func TestB16_SwitchIsReportedOnceDespiteRestarts(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.NewFake(t, 1))
+	for i, step := range []struct {
+		subscriber func() message.Subscriber
+		record     *kgo.Record
+		warnings   int
+	}{{s.watermill, keyed("a"), 0}, {s.native, keyed("b"), 0}, {s.native, foreign("1"), 1}, {s.native, foreign("2"), 1}} {
+		s.Produce(t, step.record)
+		stop := s.run(step.subscriber(), succeed)
+		s.awaitCommitted(int64(i + 1))
+		stop()
+		require.Equal(t, step.warnings, s.log.Count("error", "kafka_ids_changed"), s.log)
+	}
+}
+
 // The processed ID may be only the first part of a split message, so the delivery cannot be skipped.
 func TestB16_DuplicateThatStrictRejectsDoesNotBlockItsPartition(t *testing.T) {
 	t.Parallel()
