@@ -41,7 +41,8 @@ import (
 // at startup if it cannot unwrap the store. Giving up lets an operator bypass a failing hook.
 //
 // A duplicate of a processed message does not become dead, so it runs no hook. The same applies to a
-// delivery that has lost its lease.
+// delivery that has lost its lease. If a middleware changes the ID and the duplicate cannot be told from
+// a partly processed message, it becomes dead without the hook.
 //
 // Do not commit or roll back the transaction. A rollback is a failure of the hook. After a commit,
 // the message is dead and the hook is not retried, even if it returns an error.
@@ -121,8 +122,8 @@ func (e *executor) bury(failed identity.Record, attempts int, counted bool, caus
 	case errors.Is(err, delivery.ErrDuplicate):
 		// Only the first part may be processed, so the message is kept. Its hook could undo that part.
 		if part, assumed := failed.AssumedWhole(); assumed {
-			e.skipHook = true
-			return e.bury(part, attempts, counted, cause, line)
+			e.spentHook = e.cfg.OnDead != nil
+			return e.bury(part, attempts, counted, mayBeProcessed(cause), line)
 		}
 	case err == nil:
 		e.rowID = r.Key.MessageID

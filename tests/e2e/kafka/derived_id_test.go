@@ -265,21 +265,35 @@ func TestB16_DuplicateThatStrictRejectsDoesNotBlockItsPartition(t *testing.T) {
 	s := newService(t, kafkatest.New(t, 1))
 	var hooks atomic.Int32
 	onDead := func(context.Context, inbox.Dead) error { hooks.Add(1); return nil }
-	for i, strict := range []bool{false, true} {
-		s.Produce(t, foreign("1"))
-		stop := s.start(router.Config{Strict: strict, OnDead: onDead}, func(r *router.Router) {
+	run := func(strict bool, early error) (stop func()) {
+		return s.start(router.Config{Strict: strict, OnDead: onDead}, func(r *router.Router) {
 			r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 				return func(m *message.Message) ([]*message.Message, error) {
+					if early != nil {
+						return nil, early
+					}
 					m.UUID = fallbackID(m)
 					return next(m)
 				}
 			})
 			r.AddConsumerHandler("c", s.Name, s.watermill(), s.recording(succeed))
 		})
+	}
+	for i, strict := range []bool{false, true} {
+		s.Produce(t, foreign("1"))
+		stop := run(strict, nil)
 		s.awaitCommitted(int64(i + 1))
 		stop()
 	}
-	require.Equal(t, inboxstore.Stored{Dead: 1}, s.stored())
+	dead, err := s.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "c"})
+	require.NoError(t, err)
+	require.Len(t, dead, 1)
+	require.Contains(t, dead[0].LastError, "may already have been processed")
+
+	_, err = s.store.ReplayDead(t.Context(), dead[0].Seq)
+	require.NoError(t, err)
+	run(true, middleware.Permanent(fixture.ErrPlanned))
+	s.awaitStored(inboxstore.Stored{Dead: 1})
 	require.Len(t, s.awaitProcessed(0), 1)
 	require.Zero(t, hooks.Load(), "the hook would compensate for the processed message")
 }
