@@ -138,6 +138,7 @@ type ChainConfig struct {
 // Unlike that router, the chain cannot inspect the subscriber. It knows only the subscriber's name
 // and its own Policy.
 func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
+	customID := cfg.InboxConfig.MessageID != nil
 	cfg.setDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -164,7 +165,10 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		Transaction: UnitOfWork(cfg.UnitOfWork, cfg.Transaction),
 		Inbox:       Inbox(cfg.Inbox, cfg.InboxConfig),
 	}
-	s.AmbiguousID, s.SkipStored = s.Attempts.ReportAmbiguousID, s.Attempts.SkipStored
+	s.SkipStored = s.Attempts.SkipStored
+	if customID {
+		s.AmbiguousID = s.Attempts.ReportAmbiguousID
+	}
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
 	if joined := cfg.Transaction; joined.Joiner != nil {
 		joined.Joiner = s.SubscriberTx.Join
