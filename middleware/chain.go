@@ -138,7 +138,7 @@ type ChainConfig struct {
 // Unlike that router, the chain cannot inspect the subscriber. It knows only the subscriber's name
 // and its own Policy.
 func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
-	customID := cfg.InboxConfig.MessageID != nil
+	customID := cfg.MessageID != nil
 	cfg.setDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
