@@ -13,12 +13,7 @@
 -- same messages cannot deadlock. The lock wait is limited in the same way as in the begin statement
 -- of inbox.sql.
 -- name: begin_batch
-WITH bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-), staged AS (
+WITH {bound}, staged AS (
     INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
     SELECT $2, g.id, g.tenant, g.key
     FROM bound, json_to_recordset($3::text::json) AS g(n bigint, id text, tenant text, key text)
@@ -35,12 +30,7 @@ SELECT (SELECT json_agg(message_id)::text FROM staged),
 -- Arguments: $1 lock wait timeout, $2 consumer, $3 JSON array of message IDs in the order of insertion,
 -- $4 the length of that array.
 -- name: begin_batch_keyless
-WITH bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-), staged AS (
+WITH {bound}, staged AS (
     INSERT INTO inbox_messages (consumer, message_id, tenant_id)
     SELECT $2, g.id, '' FROM bound, json_array_elements_text($3::text::json) AS g(id)
     ON CONFLICT DO NOTHING

@@ -175,9 +175,7 @@ ORDER BY o.seq
 -- The dead rows stay locked for the replay statement, which follows in the same transaction.
 -- name: replay_ledger
 WITH bound AS MATERIALIZED (
-    SELECT set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $2::text
-        ELSE (least(extract(epoch FROM $2::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true)
+    SELECT {limit_lock_wait $2}
 ), dead AS MATERIALIZED (
     SELECT o.consumer, o.message_id, o.tenant_id, o.idempotency_key FROM inbox_stored AS o, bound
     WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE

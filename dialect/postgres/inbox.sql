@@ -21,18 +21,12 @@
 -- A concurrent delivery of the same message waits on the unique index until the first delivery's
 -- transaction ends. The server's lock_timeout limits the wait, because canceling the client's
 -- context would close the connection and abort the caller's transaction. The statement restores
--- lock_timeout when it ends, so the handler's setting is unaffected. The wait is also capped at 75%
--- of statement_timeout, because reaching statement_timeout would count as a failed delivery.
+-- lock_timeout when it ends, so the handler's setting is unaffected.
 --
 -- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
 -- transaction. The lookup omits row_by_id, whose extra subquery would be set up for every new message.
 -- name: begin
-WITH bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-), staged AS (
+WITH {bound}, staged AS (
     INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
     SELECT $2, $3, $4, $5 FROM bound
     ON CONFLICT DO NOTHING

@@ -21,12 +21,7 @@
 -- because it would otherwise block this message until the other message is redelivered. The lock
 -- wait is limited in the same way as in the begin statement of inbox.sql.
 -- name: expire
-WITH bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-), same AS MATERIALIZED (
+WITH {bound}, same AS MATERIALIZED (
     SELECT consumer, message_id, state, lease_until FROM {row_by_id m.consumer = $2::text AND m.message_id BETWEEN $3::text AND $3::text}
     UNION ALL
     SELECT consumer, message_id, state, lease_until

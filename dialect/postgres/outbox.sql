@@ -58,12 +58,7 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages',
 -- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
 -- transaction.
 -- name: append
-WITH bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-), numbered AS MATERIALIZED (
+WITH {bound}, numbered AS MATERIALIZED (
     SELECT coalesce(g.seq, nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass)) AS number,
            g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.payload, g.metadata, g.type, g.source,
            'epoch'::timestamptz + g.occurred * interval '1 microsecond' AS occurred,
@@ -105,12 +100,7 @@ FROM (SELECT json_agg(json_build_array(seq, topic, message_id,
 --   $11  occurrence time or NULL
 --   $12  due time or NULL
 -- name: append_one
-WITH bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-), staged AS (
+WITH {bound}, staged AS (
     INSERT INTO outbox_messages (topic, message_id, tenant_id, idempotency_key, ordering_key,
                                  payload, metadata, content_type, source, occurred_at, due_at)
     SELECT $2::text, $3::text, $4::text, $5::text, $6::text, decode($7::text, 'hex'), $8::text, $9::text, $10::text,

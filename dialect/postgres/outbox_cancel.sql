@@ -13,15 +13,6 @@
 -- part: changeable
 o.seq = $2::bigint AND o.state = 'pending' AND {untried}
 
--- Limits the statement's lock waits to $1, as in the append statement of outbox.sql.
--- part: bound
-bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-)
-
 -- Whether the row o is in {1}, a JSON array of sequence numbers.
 -- part: listed
 o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements({1}::text::json) AS r))

@@ -83,6 +83,19 @@ generate_subscripts(ARRAY[0], 1)
 -- part: stored_by_id
 (SELECT s.* FROM inbox_stored AS s, {by_index} WHERE {1} ORDER BY s.message_id LIMIT 1) AS stored
 
+-- Sets lock_timeout to {1} for the rest of the transaction; see the begin statement of inbox.sql. The
+-- limit is capped at 75% of statement_timeout, because reaching that would count as a failed delivery.
+-- The arithmetic uses float8, because each connection would spend a millisecond on resolving numeric's operators.
+-- part: limit_lock_wait
+set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN {1}::text
+    ELSE date_part('epoch', least({1}::text::interval * float8 '1000', current_setting('statement_timeout')::interval * float8 '750'))::int::text END, true)
+
+-- Limits the statement's lock waits to $1. The statement must restore lock_timeout from the column before.
+-- part: bound
+bound AS MATERIALIZED (
+    SELECT current_setting('lock_timeout') AS before, {limit_lock_wait $1} AS during
+)
+
 -- The distinct consumers in an index that starts with that column. {1} has the form "X FROM …", where X
 -- is the index's second column. The query skips from one consumer to the next, so its cost does not
 -- depend on the number of messages.

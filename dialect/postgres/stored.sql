@@ -91,15 +91,6 @@ SELECT (SELECT json_build_array(json_build_array(seq, '', message_id, (extract(e
        set_config('lock_timeout', before, true)
 FROM bound;
 
--- Limits the statement's lock waits to $1, as in the begin statement of inbox.sql.
--- part: bound
-bound AS MATERIALIZED (
-    SELECT current_setting('lock_timeout') AS before,
-        set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN $1::text
-        ELSE (least(extract(epoch FROM $1::text::interval),
-                    0.75 * extract(epoch FROM current_setting('statement_timeout')::interval)) * 1000)::int || 'ms' END, true) AS during
-)
-
 -- Whether the consumer {1} has no row with the ID or idempotency key of the message g.
 -- part: is_new
 NOT EXISTS (SELECT FROM {row_by_id m.consumer = {1} AND m.message_id BETWEEN g.id AND g.id})
