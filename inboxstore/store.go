@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -226,7 +227,7 @@ func nullable(text string) any {
 	return text
 }
 
-func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
+func lockTimeout(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) + "ms" }
 
 // files lists the SQL files that the store loads from a dialect.
 var files = []string{

@@ -3,6 +3,7 @@ package uow
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -10,11 +11,12 @@ import (
 // active for the duration endTimeout and is then canceled too. The commit thus has time to finish,
 // but does not wait indefinitely for an unresponsive database.
 //
-// Its timer and cancellation are set up only if the driver watches the context, as pgx does.
+// Its timer and cancellation are set up only if the driver watches the context.
 type overtime struct {
 	context.Context // the caller's context, which supplies the values
 
 	asked  sync.Once
+	active atomic.Bool
 	own    context.Context
 	cancel context.CancelFunc
 	stop   func() bool
@@ -22,6 +24,7 @@ type overtime struct {
 
 func (o *overtime) watch() context.Context {
 	o.asked.Do(func() {
+		o.active.Store(true)
 		o.own, o.cancel = context.WithCancel(context.WithoutCancel(o.Context))
 		o.stop = context.AfterFunc(o.Context, func() { time.AfterFunc(endTimeout, o.cancel) })
 	})
@@ -30,7 +33,13 @@ func (o *overtime) watch() context.Context {
 
 func (o *overtime) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
 func (o *overtime) Done() <-chan struct{}                   { return o.watch().Done() }
-func (o *overtime) Err() error                              { return o.watch().Err() }
+
+func (o *overtime) Err() error {
+	if !o.active.Load() && o.Context.Err() == nil {
+		return nil
+	}
+	return o.watch().Err()
+}
 
 // AfterFunc lets package context derive contexts from o without starting a goroutine.
 func (o *overtime) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(o.watch(), f) }

@@ -30,6 +30,8 @@ type Watch struct {
 	mu              sync.Mutex
 	stopped, closed bool
 	stop            context.CancelFunc // ends run; nil until it starts
+	last            context.Context    // see CloseOnCancel
+	unregister      func() bool        // stops following last
 }
 
 // Watch starts watching conn. The caller must call [Watch.Stop]. If the driver ignores the cancellation
@@ -44,6 +46,22 @@ func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
 // SetKind sets the kind of the following calls, and returns the previous kind. The default is [Opaque].
 func (w *Watch) SetKind(kind Kind) Kind { return Kind(w.kind.Swap(int32(kind))) }
 
+// CloseOnCancel closes the socket if ctx is canceled before [Watch.Stop]. It is for the last call on the
+// connection. It has no effect during the first second of the watch, so it costs a short transaction nothing.
+func (w *Watch) CloseOnCancel(ctx context.Context) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.last = ctx
+	w.register()
+}
+
+// register follows w.last once run has started. w.mu must be held.
+func (w *Watch) register() {
+	if w.last != nil && w.stop != nil && !w.stopped {
+		w.unregister = context.AfterFunc(w.last, w.closeSocket)
+	}
+}
+
 // Stop ends the watch, which does not close the socket afterward.
 func (w *Watch) Stop() {
 	w.timer.Stop()
@@ -56,6 +74,9 @@ func (w *Watch) Stop() {
 	w.stopped = true
 	if w.stop != nil {
 		w.stop()
+	}
+	if w.unregister != nil {
+		w.unregister()
 	}
 }
 
@@ -79,6 +100,7 @@ func (w *Watch) run() {
 	defer stop()
 	w.mu.Lock()
 	w.stop = stop
+	w.register()
 	running := !w.stopped
 	w.mu.Unlock()
 	for ; running; running = timeutil.Sleep(held, Interval/5) {

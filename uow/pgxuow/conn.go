@@ -71,7 +71,16 @@ func (o *own) Query(ctx context.Context, query string, args ...any) (uow.Rows, e
 // errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
 var errOpenRows = errors.New("pgxuow: the handler left rows or batch results open; close them before the handler returns")
 
-func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.joined.Commit, errOpenRows) }
+func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.commit, errOpenRows) }
+
+// commit leaves the cancellation of ctx to the watch, because pgx would set up its own for every transaction.
+func (o *own) commit(ctx context.Context) error {
+	if ctx.Err() == nil {
+		o.watch.CloseOnCancel(ctx)
+		ctx = context.WithoutCancel(ctx)
+	}
+	return o.joined.Commit(ctx)
+}
 
 // Rollback succeeds even if the handler left rows open. pgx then closes the connection, which also
 // rolls back the transaction.

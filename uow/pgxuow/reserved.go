@@ -30,7 +30,8 @@ func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 }
 
 // Beginning a transaction in a batch requires pgx 5.12. These interfaces detect the feature at run
-// time, so that go.mod does not force that version on applications.
+// time, so that go.mod does not force that version on applications. Queuing BEGIN as an ordinary
+// query is no substitute: in earlier versions, a batch can leak a goroutine or misread its results.
 type (
 	batchBeginner interface{ BeginTx(pgx.TxOptions) }
 	begun         interface{ Tx() pgx.Tx }
