@@ -1,0 +1,127 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Attempt returns the attempt number of the current delivery: the message's failed deliveries plus
+// one, as MaxAttempts counts them. Pass it the message's context, also in a batch handler:
+//
+//	attempt, err := middleware.Attempt(msg.Context())
+//
+// Immediate retries share a number. Failures that do not count as attempts do not advance it. The
+// number restarts at 1 when a dead message is replayed or redelivered.
+//
+// The first call in a delivery reads the failure count with one query, in the handler's transaction
+// if there is one. With CountBeforeStart, no query is needed. Return any error from the handler.
+//
+// Outside a handler, Attempt returns 0 and no error. It returns [errors.ErrUnsupported] if the
+// handler has no inbox, or if the inbox store cannot report the count.
+//
+// The number can exceed MaxAttempts, for example while a dead hook fails. It can be too low in a
+// joined transaction at Repeatable Read or Serializable, which does not see the failures that
+// another replica has recorded since it began.
+func Attempt(ctx context.Context) (int, error) {
+	d := delivery.In(ctx)
+	n, _ := ctx.Value(attemptKey{}).(*attemptContext)
+	if d == nil || n == nil && d.HasInbox { // a subscriber decorator runs before Attempts
+		return 0, nil
+	}
+	if d.Probe != nil {
+		d = d.Probe.Of
+	}
+	// An in-process broker can pass on the context of another handler's delivery.
+	if n == nil || n.executor.record.Delivery != d || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
+		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
+	}
+	return n.get(ctx)
+}
+
+// finder reads failure counts; see [delivery.FindOptions]. The stores of package
+// inboxstore implement it.
+type finder interface {
+	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
+}
+
+type attemptKey struct{}
+
+// attemptContext is the context that [Attempts] passes on. It caches the attempt number.
+type attemptContext struct {
+	context.Context
+	executor *executor
+
+	mu     sync.Mutex
+	known  int  // 0 until the number is known
+	queued bool // a failure is counted under the ID that the message has in the retry queue
+}
+
+func (c *attemptContext) Value(key any) any {
+	if key == (attemptKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+// start begins an attempt. known is its number, or 0 if that must be read from the store.
+func (c *attemptContext) start(known int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.known, c.queued = known, c.executor.policy.Aside && len(c.executor.policy.Pauses) > 0
+}
+
+func (c *attemptContext) get(ctx context.Context) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.known > 0 {
+		return c.known, nil
+	}
+	e, r := c.executor, c.executor.record
+	if r.Key.Validate() != nil { // such a message is dead after its first failure
+		return 1, nil
+	}
+	if e.finder == nil {
+		return 0, fmt.Errorf("attempt: the inbox store has no Find method to read the failure count: %w. %s", errors.ErrUnsupported, pipeline.UnwrapRemedy)
+	}
+	failures := 0
+	for _, id := range r.CountedIDs(c.queued) {
+		found, err := e.finder.Find(delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true}), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
+		if err != nil {
+			return 0, fmt.Errorf("attempt: %w", err)
+		}
+		for _, f := range found {
+			if f.State != inbox.StateDead && f.State != inbox.StateEdited {
+				failures = max(failures, f.Attempts)
+			}
+		}
+	}
+	if errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined) {
+		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
+		// snapshot can predate the failures.
+		failures = max(failures, e.unacked.get(r.Key))
+	}
+	c.known = failures + 1
+	return c.known, nil
+}
+
+// failureCounts remembers the failure counts that this process has recorded for messages that are
+// still in their broker.
+type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
+
+func (f *failureCounts) get(key inbox.Key) int {
+	n, _ := f.counts.Get(messageKey(key))
+	return n
+}
+
+func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(messageKey(key), n) }
+func (f *failureCounts) forget(key inbox.Key)     { f.counts.Delete(messageKey(key)) }
