@@ -71,9 +71,12 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 	if idFor("") != without { // a random ID has never deduplicated a record
 		return "", UUIDNeeded
 	}
-	blank := introspect.WithRecord(delivery.OnlyRouterValues(msg.Context()), introspect.Record{Partition: -1, Offset: -1})
-	probe = message.NewMessageWithContext(blank, "", nil)
-	if idFor("") == without { // the ID says nothing about this record, so other records would get it too
+	blank := introspect.Record{Offset: -1}
+	if r := introspect.RecordIn(msg.Context()); r != nil {
+		blank.Partition = r.Partition
+	}
+	probe = message.NewMessageWithContext(introspect.WithRecord(delivery.OnlyRouterValues(msg.Context()), blank), "", nil)
+	if idFor("") == without { // the ID says nothing about this record, so the partition's other records would get it too
 		return "", UUIDNeeded
 	}
 	before, after, found := strings.Cut(with, msg.UUID)

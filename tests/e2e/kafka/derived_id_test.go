@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
@@ -95,13 +96,22 @@ func TestB16_RandomFallbackIDIsReplaced(t *testing.T) {
 
 func TestB16_ConstantFallbackIDIsReplaced(t *testing.T) {
 	t.Parallel()
-	s := newService(t, kafkatest.New(t, 1))
-	s.Produce(t, foreign("1"), foreign("2"))
-	s.run(withID(s.native(), func(m *message.Message) string {
-		return cmp.Or(m.UUID, message.SubscribeTopicFromCtx(m.Context())+"/"+m.Metadata["missing"])
-	}), succeed)
-	s.awaitCommitted(2)
-	require.Len(t, s.awaitProcessed(0), 2)
+	for name, fallback := range map[string]func(*message.Message) string{
+		"topic": func(m *message.Message) string { return message.SubscribeTopicFromCtx(m.Context()) },
+		"partition": func(m *message.Message) string {
+			partition, _ := kafka.MessagePartitionFromCtx(m.Context())
+			return strconv.Itoa(int(partition))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newService(t, kafkatest.New(t, 1))
+			s.Produce(t, foreign("1"), foreign("2"))
+			s.run(withID(s.native(), func(m *message.Message) string { return cmp.Or(m.UUID, fallback(m)+"/"+m.Metadata["missing"]) }), succeed)
+			s.awaitCommitted(2)
+			require.Len(t, s.awaitProcessed(0), 2)
+		})
+	}
 }
 
 // The same function and records mean one event if the header is an event's ID, and two if it is a tenant's.
