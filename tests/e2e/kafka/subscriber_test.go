@@ -56,6 +56,12 @@ func TestB16_OffsetStaysBelowTheOldestUnackedRecord(t *testing.T) {
 // With this many unacked messages, the subscriber polls for the acks of the later messages.
 func TestB16_BatchMessagesSettleInAnyOrder(t *testing.T) {
 	t.Parallel()
+	t.Run("default InFlight", func(t *testing.T) { settleBatchMessages(t, kafka.SubscriberConfig{}) })
+	t.Run("explicit InFlight", func(t *testing.T) { settleBatchMessages(t, kafka.SubscriberConfig{InFlight: 150}) })
+}
+
+func settleBatchMessages(t *testing.T, cfg kafka.SubscriberConfig) {
+	t.Parallel()
 	s := newService(t, kafkatest.New(t, 1))
 	var records []*kgo.Record
 	for i := range 101 {
@@ -63,7 +69,7 @@ func TestB16_BatchMessagesSettleInAnyOrder(t *testing.T) {
 		records[i].Key = []byte(strconv.Itoa(min(i, 99)))
 	}
 	s.Produce(t, records...)
-	subscriber := s.subscriber(kafka.SubscriberConfig{}).WithBatches(100)
+	subscriber := s.subscriber(cfg).WithBatches(100)
 	messages := s.subscribe(subscriber)
 	var held []*message.Message
 	for i := range 100 {
