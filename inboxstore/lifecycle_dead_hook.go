@@ -49,17 +49,24 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	if h.fn == nil {
 		return nil
 	}
+	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
+	committed := false
 	for _, id := range append([]string{h.key.MessageID}, slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))...) {
 		key := h.key
 		if id != key.MessageID {
 			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
 		}
 		switch outcome, err := begin(ctx, key); {
-		case err != nil, outcome == inbox.Duplicate:
+		case err != nil:
 			return err
+		case outcome == inbox.Duplicate:
+			committed = true
 		case outcome == inbox.InFlight: // the hook is running for a duplicate
 			return inbox.ErrInFlight
 		}
+	}
+	if committed {
+		return nil
 	}
 	defer func() {
 		if p := recover(); p != nil {

@@ -122,6 +122,7 @@ func (e *executor) bury(failed identity.Record, attempts int, counted bool, caus
 	case errors.Is(err, delivery.ErrDuplicate):
 		// Only the first part may be processed, so the message is kept. Its hook could undo that part.
 		if part, assumed := failed.AssumedWhole(); assumed {
+			defer func(spent bool) { e.spentHook = spent }(e.spentHook)
 			e.spentHook = e.cfg.OnDead != nil
 			return e.bury(part, attempts, counted, mayBeProcessed(cause), line)
 		}

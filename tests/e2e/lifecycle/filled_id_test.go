@@ -1,0 +1,208 @@
+package lifecycle_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// TestB16_FilledInIDsMatchModel delivers events without a UUID to a middleware that fills it in, which Strict rejects.
+// With or without Strict:
+//   - Every delivery is acked, so it cannot block a partition.
+//   - Every event is processed or dead, and has at most one effect.
+//   - The dead hook commits at most once for an event, and never after its effect.
+func TestB16_FilledInIDsMatchModel(t *testing.T) {
+	for _, engine := range []string{"memory", "sqlite"} {
+		t.Run(engine, func(t *testing.T) {
+			db, counts := openDatabase(t, engine), coverage{}
+			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+				if db != nil {
+					require.NoError(t, db.clear())
+				}
+				m := &fillMachine{sys: newSystem(&config{}, db), counts: counts, delivered: map[string]bool{}}
+				defer func() { require.NoError(t, m.sys.stop()) }()
+				m.restart(t, oneIn(t, 3))
+				for range 4 + index(t, 12) {
+					m.step(t)
+					m.check(t)
+				}
+			})
+			counts.require(t, "deliver", "replay", "replay of a duplicate", "duplicate under Strict")
+		})
+	}
+}
+
+func TestB16_ReplayOfASecondDeadCopyDoesNotRepeatTheHook(t *testing.T) {
+	for _, engine := range []string{"memory", "sqlite"} {
+		t.Run(engine, func(t *testing.T) {
+			m := &fillMachine{sys: newSystem(&config{}, openDatabase(t, engine)), counts: coverage{}, delivered: map[string]bool{}}
+			defer func() { require.NoError(t, m.sys.stop()) }()
+			m.restart(t, true)
+			for range 2 {
+				m.deliver(t, "a", "")
+				m.check(t)
+			}
+			require.Len(t, m.dead, 2)
+			for _, dead := range m.dead {
+				m.replay(t, dead, "middleware")
+				m.check(t)
+			}
+			require.Equal(t, []string{"hook a"}, m.commits)
+		})
+	}
+}
+
+// fillT is a *testing.T or a *rapid.T.
+type fillT interface {
+	require.TestingT
+	Logf(format string, args ...any)
+	Context() context.Context
+}
+
+type fillMachine struct {
+	sys       *system
+	source    *broker
+	counts    coverage
+	strict    bool
+	delivered map[string]bool
+	dead      []deadEvent // from the last check
+
+	mu      sync.Mutex
+	failing string   // "middleware", "handler" or ""
+	commits []string // "effect EVENT" or "hook EVENT"
+}
+
+type deadEvent struct {
+	seq   int64
+	event string
+}
+
+func (m *fillMachine) restart(t fillT, strict bool) {
+	t.Logf("restart, Strict: %v", strict)
+	require.NoError(t, m.sys.stop())
+	m.source, m.strict = newBroker(), strict
+	r, err := router.New(router.Config{
+		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
+		Strict: strict, AcceptWarnings: []string{"database_can_lose_messages"},
+		Retry:  router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
+		OnDead: func(ctx context.Context, dead inbox.Dead) error { return m.commit(ctx, "hook "+string(dead.Payload)) },
+	}, watermill.NopLogger{})
+	require.NoError(t, err)
+	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if err := m.fail("middleware"); err != nil {
+				return nil, err
+			}
+			msg.UUID = string(msg.Payload)
+			return next(msg)
+		}
+	})
+	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, router.SubscriberConfig{Ordered: router.Off}), func(msg *message.Message) error {
+		if err := m.fail("handler"); err != nil {
+			return err
+		}
+		return m.commit(msg.Context(), "effect "+string(msg.Payload))
+	})
+	require.NoError(t, m.sys.launch(r.Run, r.Running()))
+}
+
+func (m *fillMachine) fail(where string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.failing == where {
+		return middleware.Permanent(errInjected)
+	}
+	return nil
+}
+
+func (m *fillMachine) commit(ctx context.Context, write string) error {
+	return uow.AfterCommit(ctx, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.commits = append(m.commits, write)
+	})
+}
+
+// prepare selects where the next runs fail, and reports whether the event is already processed.
+func (m *fillMachine) prepare(event, failing string) (processed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failing = failing
+	return slices.Contains(m.commits, "effect "+event)
+}
+
+func (m *fillMachine) step(t *rapid.T) {
+	switch {
+	case oneIn(t, 4):
+		m.restart(t, !m.strict)
+	case len(m.dead) > 0 && oneIn(t, 2):
+		m.replay(t, pick(t, m.dead...), pick(t, "", "handler", "middleware", "middleware"))
+	default: // the middleware does not fail, because the delivery would have no identity
+		m.deliver(t, pick(t, "a", "a", "b"), pick(t, "", "", "handler"))
+	}
+}
+
+func (m *fillMachine) deliver(t fillT, event, failing string) {
+	t.Logf("deliver %s, failing: %q", event, failing)
+	if m.counts["deliver"]++; m.prepare(event, failing) && m.strict {
+		m.counts["duplicate under Strict"]++
+	}
+	m.delivered[event] = true
+	require.NoError(t, m.source.deliver(message.NewMessage("", []byte(event)), false))
+}
+
+func (m *fillMachine) replay(t fillT, dead deadEvent, failing string) {
+	t.Logf("replay %+v, failing: %q", dead, failing)
+	if m.counts["replay"]++; m.prepare(dead.event, failing) {
+		m.counts["replay of a duplicate"]++
+	}
+	_, err := m.sys.inbox.ReplayDead(t.Context(), dead.seq)
+	require.NoError(t, err)
+}
+
+// check waits until no stored message is due or running, and then checks the guarantees.
+func (m *fillMachine) check(t fillT) {
+	ctx := t.Context()
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		stored, err := m.sys.inbox.Stored(ctx, "billing")
+		require.NoError(t, err)
+		require.Equal(t, inboxstore.Stored{Dead: stored.Dead}, stored)
+		listed, err := m.sys.inbox.ListDead(ctx, inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		m.dead = nil
+		for _, d := range listed {
+			row, err := m.sys.inbox.ReadDead(ctx, d.Seq)
+			require.NoError(t, err)
+			m.dead = append(m.dead, deadEvent{row.Seq, string(row.Envelope.Message.Payload)})
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		for event := range m.delivered {
+			dead := slices.ContainsFunc(m.dead, func(d deadEvent) bool { return d.event == event })
+			require.True(t, dead || slices.Contains(m.commits, "effect "+event), "event %s is lost", event)
+		}
+	}, *timeout, time.Millisecond)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i, write := range m.commits {
+		require.NotContains(t, m.commits[:i], write, "committed twice")
+		if event, ok := strings.CutPrefix(write, "hook "); ok {
+			require.NotContains(t, m.commits[:i], "effect "+event, "the hook compensates for a processed event")
+		}
+	}
+}
