@@ -42,7 +42,7 @@ import (
 //
 // A duplicate of a processed message does not become dead, so it runs no hook. The same applies to a
 // delivery that has lost its lease. If a middleware changes the ID and the duplicate cannot be told from
-// a partly processed message, it becomes dead without the hook.
+// a partly processed message, it becomes dead without the hook, also in its replays.
 //
 // Do not commit or roll back the transaction. A rollback is a failure of the hook. After a commit,
 // the message is dead and the hook is not retried, even if it returns an error.

@@ -40,7 +40,9 @@ func (e *executor) failedAs(r identity.Record, cause error, begun bool) error {
 	if !r.Ambiguous() && !r.Delivery.FailedInside() && e.isDuplicate(r) {
 		return nil
 	}
-	if stored := r.Distinct(); stored.Key.MessageID != r.Key.MessageID && e.isDuplicate(stored) {
+	// A processed inner ID does not make the message a duplicate, because it may be that of the first part.
+	part, _ := r.AssumedWhole()
+	if stored := part.Distinct(); stored.Key.MessageID != r.Key.MessageID && e.isDuplicate(stored) {
 		return nil // the message was canceled or erased under its generated ID
 	}
 	if RetryAfter(cause) > 0 {

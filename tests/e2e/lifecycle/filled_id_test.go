@@ -21,11 +21,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// TestB16_FilledInIDsMatchModel delivers events without a UUID to a middleware that fills it in, which Strict rejects.
-// With or without Strict:
+// TestB16_FilledInIDsMatchModel delivers events to a middleware that sets their UUID, which Strict rejects.
+// The middleware may also split each event into two parts. With or without Strict:
 //   - Every delivery is acked, so it cannot block a partition.
-//   - Every event is processed or dead, and has at most one effect.
-//   - The dead hook commits at most once for an event, and never after its effect.
+//   - Every event is dead or has all its effects, and no effect is repeated.
+//   - The dead hook commits at most once for an event that has an ID, and never after its last effect.
 func TestB16_FilledInIDsMatchModel(t *testing.T) {
 	for _, engine := range []string{"memory", "sqlite"} {
 		t.Run(engine, func(t *testing.T) {
@@ -34,7 +34,9 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
 				}
-				m := &fillMachine{sys: newSystem(&config{}, db), counts: counts, delivered: map[string]bool{}}
+				m := newFillMachine(db, counts)
+				m.split, m.hasUUID = oneIn(t, 2), oneIn(t, 2)
+				t.Logf("split: %v, delivered with a UUID: %v", m.split, m.hasUUID)
 				defer func() { require.NoError(t, m.sys.stop()) }()
 				m.restart(t, oneIn(t, 3))
 				for range 4 + index(t, 12) {
@@ -47,10 +49,27 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 	}
 }
 
+func TestA3_FailureBetweenPartsKeepsTheMessage(t *testing.T) {
+	for _, engine := range []string{"memory", "sqlite"} {
+		t.Run(engine, func(t *testing.T) {
+			m := newFillMachine(openDatabase(t, engine), coverage{})
+			m.split, m.hasUUID = true, true
+			defer func() { require.NoError(t, m.sys.stop()) }()
+			m.restart(t, false)
+			m.deliver(t, "a", "split")
+			m.check(t)
+			require.Len(t, m.dead, 1)
+			m.replay(t, m.dead[0], "")
+			m.check(t)
+			require.Empty(t, m.dead)
+		})
+	}
+}
+
 func TestB16_ReplayOfASecondDeadCopyDoesNotRepeatTheHook(t *testing.T) {
 	for _, engine := range []string{"memory", "sqlite"} {
 		t.Run(engine, func(t *testing.T) {
-			m := &fillMachine{sys: newSystem(&config{}, openDatabase(t, engine)), counts: coverage{}, delivered: map[string]bool{}}
+			m := newFillMachine(openDatabase(t, engine), coverage{})
 			defer func() { require.NoError(t, m.sys.stop()) }()
 			m.restart(t, true)
 			for range 2 {
@@ -78,18 +97,48 @@ type fillMachine struct {
 	sys       *system
 	source    *broker
 	counts    coverage
+	split     bool // the middleware passes on two parts
+	hasUUID   bool // the broker's messages have a UUID, which the middleware replaces
 	strict    bool
 	delivered map[string]bool
 	dead      []deadEvent // from the last check
 
 	mu      sync.Mutex
-	failing string   // "middleware", "handler" or ""
-	commits []string // "effect EVENT" or "hook EVENT"
+	failing string   // "middleware", "split" (between the parts), "handler" or ""
+	commits []string // "effect PART" or "hook EVENT"
 }
 
 type deadEvent struct {
 	seq   int64
 	event string
+}
+
+func newFillMachine(db *database, counts coverage) *fillMachine {
+	return &fillMachine{sys: newSystem(&config{}, db), counts: counts, delivered: map[string]bool{}}
+}
+
+// lastEffect returns the write that completes an event.
+func (m *fillMachine) lastEffect(event string) string {
+	if m.split {
+		event += "-2"
+	}
+	return "effect " + event
+}
+
+func (m *fillMachine) middleware(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if err := m.fail("middleware"); err != nil {
+			return nil, err
+		}
+		msg.UUID = string(msg.Payload)
+		if _, err := next(msg); err != nil || !m.split {
+			return nil, err
+		}
+		if err := m.fail("split"); err != nil {
+			return nil, err
+		}
+		return next(message.NewMessageWithContext(msg.Context(), msg.UUID+"-2", msg.Payload))
+	}
 }
 
 func (m *fillMachine) restart(t fillT, strict bool) {
@@ -103,20 +152,12 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 		OnDead: func(ctx context.Context, dead inbox.Dead) error { return m.commit(ctx, "hook "+string(dead.Payload)) },
 	}, watermill.NopLogger{})
 	require.NoError(t, err)
-	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			if err := m.fail("middleware"); err != nil {
-				return nil, err
-			}
-			msg.UUID = string(msg.Payload)
-			return next(msg)
-		}
-	})
+	r.AddMiddleware(m.middleware)
 	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, router.SubscriberConfig{Ordered: router.Off}), func(msg *message.Message) error {
 		if err := m.fail("handler"); err != nil {
 			return err
 		}
-		return m.commit(msg.Context(), "effect "+string(msg.Payload))
+		return m.commit(msg.Context(), "effect "+msg.UUID)
 	})
 	require.NoError(t, m.sys.launch(r.Run, r.Running()))
 }
@@ -143,7 +184,7 @@ func (m *fillMachine) prepare(event, failing string) (processed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failing = failing
-	return slices.Contains(m.commits, "effect "+event)
+	return slices.Contains(m.commits, m.lastEffect(event))
 }
 
 func (m *fillMachine) step(t *rapid.T) {
@@ -151,9 +192,9 @@ func (m *fillMachine) step(t *rapid.T) {
 	case oneIn(t, 4):
 		m.restart(t, !m.strict)
 	case len(m.dead) > 0 && oneIn(t, 2):
-		m.replay(t, pick(t, m.dead...), pick(t, "", "handler", "middleware", "middleware"))
+		m.replay(t, pick(t, m.dead...), pick(t, "", "handler", "split", "middleware", "middleware"))
 	default: // the middleware does not fail, because the delivery would have no identity
-		m.deliver(t, pick(t, "a", "a", "b"), pick(t, "", "", "handler"))
+		m.deliver(t, pick(t, "a", "a", "b"), pick(t, "", "", "handler", "split"))
 	}
 }
 
@@ -163,7 +204,11 @@ func (m *fillMachine) deliver(t fillT, event, failing string) {
 		m.counts["duplicate under Strict"]++
 	}
 	m.delivered[event] = true
-	require.NoError(t, m.source.deliver(message.NewMessage("", []byte(event)), false))
+	msg := message.NewMessage("", []byte(event))
+	if m.hasUUID {
+		msg.UUID = "delivered-" + event
+	}
+	require.NoError(t, m.source.deliver(msg, false))
 }
 
 func (m *fillMachine) replay(t fillT, dead deadEvent, failing string) {
@@ -194,15 +239,19 @@ func (m *fillMachine) check(t fillT) {
 		defer m.mu.Unlock()
 		for event := range m.delivered {
 			dead := slices.ContainsFunc(m.dead, func(d deadEvent) bool { return d.event == event })
-			require.True(t, dead || slices.Contains(m.commits, "effect "+event), "event %s is lost", event)
+			require.True(t, dead || slices.Contains(m.commits, m.lastEffect(event)), "event %s is lost", event)
 		}
 	}, *timeout, time.Millisecond)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, write := range m.commits {
+		event, isHook := strings.CutPrefix(write, "hook ")
+		if hasID := m.hasUUID || !m.split; isHook && !hasID { // see "A dead hook can commit again" in docs/limits.md
+			continue
+		}
 		require.NotContains(t, m.commits[:i], write, "committed twice")
-		if event, ok := strings.CutPrefix(write, "hook "); ok {
-			require.NotContains(t, m.commits[:i], "effect "+event, "the hook compensates for a processed event")
+		if isHook {
+			require.NotContains(t, m.commits[:i], m.lastEffect(event), "the hook compensates for a processed event")
 		}
 	}
 }
