@@ -31,7 +31,7 @@ type Watch struct {
 	stopped, closed bool
 	stop            context.CancelFunc // ends run; nil until it starts
 	last            context.Context    // see CloseOnCancel
-	unregister      func() bool        // stops following last
+	unregister      func() bool        // undoes register
 }
 
 // Watch starts watching conn. The caller must call [Watch.Stop]. If the driver ignores the cancellation
@@ -55,7 +55,7 @@ func (w *Watch) CloseOnCancel(ctx context.Context) {
 	w.register()
 }
 
-// register follows w.last once run has started. w.mu must be held.
+// register reacts to the cancellation of w.last, once run has started. w.mu must be held.
 func (w *Watch) register() {
 	if w.last != nil && w.stop != nil && !w.stopped {
 		w.unregister = context.AfterFunc(w.last, w.closeSocket)

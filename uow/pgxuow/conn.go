@@ -75,7 +75,7 @@ func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.commit, er
 
 // commit leaves the cancellation of ctx to the watch, because pgx would set up its own for every transaction.
 func (o *own) commit(ctx context.Context) error {
-	if ctx.Err() == nil {
+	if ctx.Err() == nil && closesOnCancel(o.tx.Conn()) {
 		o.watch.CloseOnCancel(ctx)
 		ctx = context.WithoutCancel(ctx)
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 	"github.com/stretchr/testify/require"
@@ -74,4 +76,31 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A8: a cancel request gives a slow commit a known outcome, so the application's handler must receive the cancellation.
+func TestA8_CommitUsesACustomContextWatcherHandler(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	config, err := pgxpool.ParseConfig(servicetest.PostgresDSN(t))
+	require.NoError(t, err)
+	config.ConnConfig.Tracer = atCommit(cancel)
+	config.ConnConfig.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
+		return &pgconn.CancelRequestContextWatcherHandler{Conn: conn, DeadlineDelay: time.Minute}
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
+	require.NoError(t, err)
+	defer pool.Close()
+
+	err = uow.New(pgxuow.Pool(pool), dialect.Postgres).Do(ctx, func(ctx context.Context) error {
+		tx, err := uow.Tx[pgx.Tx](ctx)
+		require.NoError(t, err)
+		_, err = tx.Exec(ctx, `DECLARE slow CURSOR WITH HOLD FOR SELECT pg_sleep(60)::text`) // runs at COMMIT
+		return err
+	})
+	var answer *pgconn.PgError
+	require.ErrorAs(t, err, &answer)
+	require.Equal(t, "57014", answer.Code) // query_canceled
+	require.NotErrorIs(t, err, uow.ErrOutcomeUnknown)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
@@ -28,6 +29,20 @@ func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
 func (c *watchedConn) Release() {
 	c.watch.Stop()
 	c.Conn.Release()
+}
+
+// closesOnCancel reports whether pgx reacts to a cancellation as a watch does, by closing conn. An
+// application can install another handler, for example to send a cancel request instead.
+func closesOnCancel(conn *pgx.Conn) bool {
+	const key = "watermill-inbox/closesOnCancel"
+	data := conn.PgConn().CustomData()
+	closes, known := data[key].(bool)
+	if !known {
+		handler, isDefault := conn.Config().BuildContextWatcherHandler(conn.PgConn()).(*pgconn.DeadlineContextWatcherHandler)
+		closes = isDefault && handler.DeadlineDelay == 0
+		data[key] = closes
+	}
+	return closes
 }
 
 // releasingRows releases its connection after the last row, as the rows of a pool do.

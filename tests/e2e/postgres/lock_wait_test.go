@@ -31,8 +31,8 @@ func TestA6_LockWaitIsCappedByTheStatementTimeout(t *testing.T) {
 		{1234 * time.Millisecond, "1h", "1234ms"},
 		{time.Hour, "1min", "45s"},
 		{time.Hour, "60001", "45001ms"},
-		{30 * 24 * time.Hour, "4d", "3d"},
-		{30 * 24 * time.Hour, "2147483647", "1610612735ms"},
+		{24 * 24 * time.Hour, "4d", "3d"},
+		{24 * 24 * time.Hour, "2147483647", "1610612735ms"},
 	} {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)
