@@ -23,7 +23,7 @@ var (
 		Detail:  "Their UUIDs are derived from their offsets, so the UUIDs do not reveal an event that is produced twice. A middleware or decorator that fills in empty UUIDs has no effect.",
 		Remedy:  "If the events have IDs, return them from MessageID.",
 	}
-	// It is logged once per subscription, for a limited time after a switch from another client or a reset of the offsets. It needs Kafka 3.1.
+	// A subscription logs it at most once, after a switch from another client or a reset of the offsets. It needs Kafka 3.1.
 	logIDsChanged = logline.Error{
 		Event:   "kafka_ids_changed",
 		Message: "Kafka records now get derived UUIDs",
