@@ -40,21 +40,22 @@ func tree(t *testing.T, ending string) map[string]string {
 
 // Every test that the documents name is there, so that a renamed or deleted one is noticed.
 func TestDocumentsNameTestsThatExist(t *testing.T) {
-	var source strings.Builder
+	declared, name := map[string]bool{}, regexp.MustCompile(`(?:func |")((?:Test|Fuzz|Example|[A-D][0-9]+_)\w*)[("]`)
 	for path, text := range tree(t, ".go") {
-		if strings.Contains(path, "tests/") || strings.HasSuffix(path, "_test.go") {
-			source.WriteString(text)
+		if !strings.Contains(path, "tests/") && !strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		for _, m := range name.FindAllStringSubmatch(text, -1) {
+			declared[m[1]] = true
 		}
 	}
-	all := source.String()
 	for document, atLeast := range map[string]int{"tests/README.md": 500, "CONTRIBUTING.md": 1} {
 		text, err := os.ReadFile(filepath.Join(root, document))
 		require.NoError(t, err)
 		named := regexp.MustCompile("`((?:Test|Fuzz|Example|[A-D][0-9]+_)[A-Za-z0-9_]*)`").FindAllStringSubmatch(string(text), -1)
 		require.GreaterOrEqual(t, len(named), atLeast, document)
 		for _, m := range named {
-			found := strings.Contains(all, "func "+m[1]+"(") || strings.Contains(all, `"`+m[1]+`"`)
-			require.True(t, found, "%s names %s", document, m[1])
+			require.True(t, declared[m[1]], "%s names %s", document, m[1])
 		}
 	}
 }

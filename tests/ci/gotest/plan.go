@@ -42,7 +42,8 @@ var slowFirst = []string{
 	"tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "console",
 	"tests/e2e/inbox", "tests/e2e/outbox", "tests/e2e/postgres", "tests/e2e/rabbitmq", "tests/e2e/cli",
 	"tests/compat", "outboxstore", "router", "tests/e2e/control", "tests/e2e/retries", "tests/e2e/lifecycle", "uow/wmsqlv4", "tests/e2e/invisible",
-	"tests/e2e/faults", "tests/docs", "migrate", "middleware",
+	"tests/e2e/faults", "tests/docs", "tests/e2e/health", "tests/e2e/cost", "tests/e2e/kafka", "migrate", "cmd/watermill-inbox", "examples/orders",
+	"uow/pgxuow", "tests/e2e/wakeup", "middleware",
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
