@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
@@ -81,7 +82,19 @@ func (c *copies) state() inbox.State {
 }
 
 // keys returns the keys under which a redelivery of the message in the locked row is deduplicated.
+// They include every known part of a message that a middleware splits.
 func (c *copies) keys(row *fact) []inbox.Key {
+	keys := c.ownKeys(row)
+	for _, id := range ident.Others(c.id, row.origin) {
+		if !slices.ContainsFunc(keys, func(key inbox.Key) bool { return key.MessageID == id }) && ident.ValidID(id) {
+			keys = append(keys, inbox.Key{Consumer: c.consumer, MessageID: id, Tenant: row.Tenant})
+		}
+	}
+	return keys
+}
+
+// ownKeys returns the keys for the row's ID and for its inner ID.
+func (c *copies) ownKeys(row *fact) []inbox.Key {
 	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
 	inner := key
 	if inner.MessageID = cmp.Or(row.origin.InnerID, c.id); inner.MessageID != c.id {
