@@ -91,7 +91,7 @@ func (e *executor) markInvalidDead(r identity.Record, cause error) (err error) {
 
 // markDead calls bury for a message whose failed delivery is already counted.
 func (e *executor) markDead(r identity.Record, attempts int, cause error, line logline.Error) error {
-	return e.bury(r, attempts, true, cause, line)
+	return e.bury(r.AssumingWhole(), attempts, true, cause, line)
 }
 
 // bury stores the message as dead and runs the dead hook. If that write fails, the delivery is

@@ -105,13 +105,14 @@ func (r Record) Confirmed(probe Probe) Record {
 	}
 	r.Details.Probed = r.Delivery.Probed.Load()
 	id, seen := key.MessageID, r.Delivery.Parts()
-	if seen == nil && (id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID || id == r.Details.InnerID && r.Details.KeyConfirmed) {
+	split := seen != nil || r.Details.Parts != ""
+	if !split && (id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID || id == r.Details.InnerID && r.Details.KeyConfirmed) {
 		return r.with(key, true)
 	}
 	d := probe()
 	if d == nil {
 		r = r.with(key, false)
-		r.whole = seen == nil
+		r.whole = !split
 		return r
 	}
 	r.Details.Probed = true
@@ -173,6 +174,16 @@ func (r Record) Ambiguous() bool { return r.distinction != "" }
 func (r Record) AssumedWhole() (part Record, assumed bool) {
 	assumed, r.whole = r.whole && r.Ambiguous(), false
 	return r, assumed
+}
+
+// AssumingWhole restores the assumption of [Record.AssumedWhole] for a stored message whose latest run failed
+// before the inbox stage. The dead hook could otherwise compensate for a processed message.
+func (r Record) AssumingWhole() Record {
+	_, reached := r.Delivery.Confirmed()
+	if d := r.Details; !reached && r.Delivery.Stored != nil && d.InnerID != "" && !d.KeyConfirmed && d.Parts == "" {
+		r.distinction, r.whole = d.InnerID, true
+	}
+	return r
 }
 
 // Distinct returns r with the ID of the message's row. An ambiguous ID gets a digest.

@@ -1,6 +1,7 @@
 package lifecycle_test
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -49,43 +50,6 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 	}
 }
 
-func TestA3_FailureBetweenPartsKeepsTheMessage(t *testing.T) {
-	for _, engine := range []string{"memory", "sqlite"} {
-		t.Run(engine, func(t *testing.T) {
-			m := newFillMachine(openDatabase(t, engine), coverage{})
-			m.split, m.hasUUID = true, true
-			defer func() { require.NoError(t, m.sys.stop()) }()
-			m.restart(t, false)
-			m.deliver(t, "a", "split")
-			m.check(t)
-			require.Len(t, m.dead, 1)
-			m.replay(t, m.dead[0], "")
-			m.check(t)
-			require.Empty(t, m.dead)
-		})
-	}
-}
-
-func TestB16_ReplayOfASecondDeadCopyDoesNotRepeatTheHook(t *testing.T) {
-	for _, engine := range []string{"memory", "sqlite"} {
-		t.Run(engine, func(t *testing.T) {
-			m := newFillMachine(openDatabase(t, engine), coverage{})
-			defer func() { require.NoError(t, m.sys.stop()) }()
-			m.restart(t, true)
-			for range 2 {
-				m.deliver(t, "a", "")
-				m.check(t)
-			}
-			require.Len(t, m.dead, 2)
-			for _, dead := range m.dead {
-				m.replay(t, dead, "middleware")
-				m.check(t)
-			}
-			require.Equal(t, []string{"hook a"}, m.commits)
-		})
-	}
-}
-
 // fillT is a *testing.T or a *rapid.T.
 type fillT interface {
 	require.TestingT
@@ -99,12 +63,13 @@ type fillMachine struct {
 	counts    coverage
 	split     bool // the middleware passes on two parts
 	hasUUID   bool // the broker's messages have a UUID, which the middleware replaces
+	keepsID   bool // the first part has the delivered UUID
 	strict    bool
 	delivered map[string]bool
 	dead      []deadEvent // from the last check
 
 	mu      sync.Mutex
-	failing string   // "middleware", "split" (between the parts), "handler" or ""
+	failing string   // "middleware", "handler", "part UUID", "after" (the first part), "after, then middleware" or ""
 	commits []string // "effect PART" or "hook EVENT"
 }
 
@@ -130,14 +95,16 @@ func (m *fillMachine) middleware(next message.HandlerFunc) message.HandlerFunc {
 		if err := m.fail("middleware"); err != nil {
 			return nil, err
 		}
-		msg.UUID = string(msg.Payload)
-		if _, err := next(msg); err != nil || !m.split {
+		if !m.keepsID {
+			msg.UUID = string(msg.Payload)
+		}
+		if _, err := next(msg); err != nil {
 			return nil, err
 		}
-		if err := m.fail("split"); err != nil {
+		if err := m.fail("after"); err != nil || !m.split {
 			return nil, err
 		}
-		return next(message.NewMessageWithContext(msg.Context(), msg.UUID+"-2", msg.Payload))
+		return next(message.NewMessageWithContext(msg.Context(), string(msg.Payload)+"-2", msg.Payload))
 	}
 }
 
@@ -154,7 +121,7 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 	require.NoError(t, err)
 	r.AddMiddleware(m.middleware)
 	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, router.SubscriberConfig{Ordered: router.Off}), func(msg *message.Message) error {
-		if err := m.fail("handler"); err != nil {
+		if err := cmp.Or(m.fail("handler"), m.fail("part "+msg.UUID)); err != nil {
 			return err
 		}
 		return m.commit(msg.Context(), "effect "+msg.UUID)
@@ -165,8 +132,12 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 func (m *fillMachine) fail(where string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.failing == where {
+	switch {
+	case m.failing == where:
 		return middleware.Permanent(errInjected)
+	case m.failing == "after, then middleware" && where == "after":
+		m.failing = "middleware"
+		return errInjected
 	}
 	return nil
 }
@@ -192,9 +163,9 @@ func (m *fillMachine) step(t *rapid.T) {
 	case oneIn(t, 4):
 		m.restart(t, !m.strict)
 	case len(m.dead) > 0 && oneIn(t, 2):
-		m.replay(t, pick(t, m.dead...), pick(t, "", "handler", "split", "middleware", "middleware"))
+		m.replay(t, pick(t, m.dead...), pick(t, "", "handler", "after", "middleware", "middleware"))
 	default: // the middleware does not fail, because the delivery would have no identity
-		m.deliver(t, pick(t, "a", "a", "b"), pick(t, "", "", "handler", "split"))
+		m.deliver(t, pick(t, "a", "a", "b"), pick(t, "", "", "handler", "after", "after, then middleware"))
 	}
 }
 
