@@ -20,7 +20,7 @@ var (
 		name: "make test", budget: 5 * time.Minute, flags: []string{"-short"},
 		exclude: []string{
 			"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cost", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release", "tests/e2e/mysql",
-			"tests/e2e/patterns", "tests/e2e/kafka", "tests/compat",
+			"tests/e2e/patterns", "tests/e2e/kafka", "tests/e2e/invisible", "tests/compat",
 		},
 	}
 	extended = plan{
