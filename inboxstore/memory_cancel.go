@@ -135,16 +135,12 @@ func (m *Memory) stateFor(ctx context.Context, change *memoryChange) (inbox.Stat
 
 // reserveRetry inserts the inbox rows of a message in the retry queue, as Store.cancelPending does.
 func (m *Memory) reserveRetry(ctx context.Context, change *memoryChange) error {
-	keys, err := m.retryKeys(change)
-	if err != nil {
+	row, err := m.retryRow(change)
+	if row == nil {
 		return err
 	}
-	for _, key := range keys {
-		if err := m.reserveKey(ctx, change, key); err != nil {
-			return err
-		}
-	}
-	return nil
+	c := &copies{consumer: change.consumer, id: change.id}
+	return c.reserve(row, func(key inbox.Key) error { return m.reserveKey(ctx, change, key) })
 }
 
 // reserveKey is like [Store.reserveKey].
@@ -169,8 +165,8 @@ func (m *Memory) reserveKey(ctx context.Context, change *memoryChange, key inbox
 	return tooLateError(inbox.StateHandled)
 }
 
-// retryKeys returns the keys that reserveRetry inserts. An accepted message needs none.
-func (m *Memory) retryKeys(change *memoryChange) ([]inbox.Key, error) {
+// retryRow returns the row whose keys reserveRetry inserts, or nil for an accepted message.
+func (m *Memory) retryRow(change *memoryChange) (*fact, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	id := change.identity()
@@ -179,7 +175,7 @@ func (m *Memory) retryKeys(change *memoryChange) ([]inbox.Key, error) {
 		return nil, nil
 	case retry != nil:
 		f := retry.fact(retry.queue, recordPending)
-		return (&copies{consumer: change.consumer, id: change.id}).keys(&f), nil
+		return &f, nil
 	case m.dead[id] != nil: // a delivery from the broker has ended since the state was read
 		return nil, tooLateError(inbox.StateDead)
 	}

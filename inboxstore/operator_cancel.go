@@ -213,10 +213,8 @@ func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) er
 	row := c.current()
 	if c.ledger == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again.
-		for _, key := range c.keys(row) {
-			if err := s.reserveKey(ctx, c.id, key); err != nil {
-				return err
-			}
+		if err := c.reserve(row, func(key inbox.Key) error { return s.reserveKey(ctx, c.id, key) }); err != nil {
+			return err
 		}
 	}
 	return s.markCanceled(ctx, tx, c, row.Seq)

@@ -82,15 +82,28 @@ func (c *copies) state() inbox.State {
 }
 
 // keys returns the keys under which a redelivery of the message in the locked row is deduplicated.
-// They include every known part of a message that a middleware splits.
-func (c *copies) keys(row *fact) []inbox.Key {
-	keys := c.ownKeys(row)
+func (c *copies) keys(row *fact) []inbox.Key { return append(c.ownKeys(row), c.partKeys(row)...) }
+
+// partKeys returns the keys of the other known parts of a message that a middleware splits.
+func (c *copies) partKeys(row *fact) (keys []inbox.Key) {
 	for _, id := range ident.Others(c.id, row.origin) {
-		if !slices.ContainsFunc(keys, func(key inbox.Key) bool { return key.MessageID == id }) && ident.ValidID(id) {
+		if id != row.origin.InnerID && ident.ValidID(id) {
 			keys = append(keys, inbox.Key{Consumer: c.consumer, MessageID: id, Tenant: row.Tenant})
 		}
 	}
 	return keys
+}
+
+// reserve calls reserveKey for the keys of a message that is being canceled. A processed part does not make
+// the cancellation too late, because the other parts can still be stopped.
+func (c *copies) reserve(row *fact, reserveKey func(inbox.Key) error) error {
+	own := c.ownKeys(row)
+	for i, key := range append(own, c.partKeys(row)...) {
+		if err := reserveKey(key); err != nil && (i < len(own) || !errors.Is(err, tooLateError(inbox.StateHandled))) {
+			return err
+		}
+	}
+	return nil
 }
 
 // ownKeys returns the keys for the row's ID and for its inner ID.

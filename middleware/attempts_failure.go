@@ -3,7 +3,6 @@ package middleware
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -32,11 +31,6 @@ func (e *executor) failed(s identity.Sighting, cause error, begun bool) error {
 }
 
 func (e *executor) failedAs(r identity.Record, cause error, begun bool) error {
-	// A processed inner ID does not make the message a duplicate, because it may be that of the first part.
-	part, assumed := r.AssumedWhole()
-	if assumed && r.Delivery.Stored == nil && e.isCanceled(r) {
-		return nil
-	}
 	if unusable(cause) || !identity.ValidID(r.Key.MessageID) {
 		return e.markInvalidDead(r, cause)
 	}
@@ -46,6 +40,8 @@ func (e *executor) failedAs(r identity.Record, cause error, begun bool) error {
 	if !r.Ambiguous() && !r.Delivery.FailedInside() && e.isDuplicate(r) {
 		return nil
 	}
+	// A processed or canceled inner ID does not make the message a duplicate, because it may be that of the first part.
+	part, _ := r.AssumedWhole()
 	if stored := part.Distinct(); stored.Key.MessageID != r.Key.MessageID && e.isDuplicate(stored) {
 		return nil // the message was canceled or erased under its generated ID
 	}
@@ -86,23 +82,6 @@ func (e *executor) isDuplicate(r identity.Record) bool {
 		skip(e.msg, e.metrics, key, firsts, e.cfg.Logger)
 	}
 	return seen
-}
-
-// isCanceled reports whether an operator has canceled or erased the message under its inner ID, and if so
-// records the delivery as skipped.
-func (e *executor) isCanceled(r identity.Record) bool {
-	if e.finder == nil || r.Details.InnerID == "" {
-		return false
-	}
-	key := inbox.Key{Consumer: r.Key.Consumer, MessageID: r.Details.InnerID}
-	ctx, cancel := e.storeContext(r)
-	defer cancel()
-	found, _ := e.finder.Find(ctx, inbox.Lookup{Consumer: key.Consumer, MessageID: key.MessageID}) // an error keeps the message
-	canceled := slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == inbox.StateCanceled })
-	if canceled {
-		skip(e.msg, e.metrics, key, nil, e.cfg.Logger)
-	}
-	return canceled
 }
 
 // count records a failed delivery and returns the number of failures so far. If the policy uses the

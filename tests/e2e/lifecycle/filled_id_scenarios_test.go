@@ -70,21 +70,13 @@ func TestB16_ReplayOfASecondDeadCopyDoesNotRepeatTheHook(t *testing.T) {
 	})
 }
 
-func TestF5_ErasedMessageWithAChangedIDStaysErased(t *testing.T) {
-	for name, c := range map[string]struct {
-		split             bool
-		first, redelivery string // where the deliveries fail
-		effects           []string
-	}{
-		"middleware fails":        {first: "handler", redelivery: "after"},
-		"later part is skipped":   {split: true, first: "handler"},
-		"first part is processed": {split: true, first: "part a-2", effects: []string{"effect a"}},
-	} {
-		t.Run(name, func(t *testing.T) {
+func TestF5_RedeliveryRunsNoPartOfAnErasedMessage(t *testing.T) {
+	for failing, want := range map[string][]string{"part a": {"hook a"}, "part a-2": {"effect a", "hook a"}} {
+		t.Run(failing, func(t *testing.T) {
 			withFillMachine(t, func(t *testing.T, m *fillMachine) {
-				m.split, m.hasUUID = c.split, true
+				m.split, m.hasUUID = true, true
 				m.restart(t, false)
-				m.deliver(t, "a", c.first)
+				m.deliver(t, "a", failing)
 				m.check(t)
 				row, err := m.sys.inbox.ReadDead(t.Context(), m.dead[0].seq)
 				require.NoError(t, err)
@@ -92,11 +84,40 @@ func TestF5_ErasedMessageWithAChangedIDStaysErased(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, 1, erased.Canceled)
 
-				m.deliver(t, "a", c.redelivery)
+				m.deliver(t, "a", "")
 				clear(m.delivered) // an erased event is not lost
 				m.check(t)
 				require.Empty(t, m.dead)
-				require.Equal(t, append(c.effects, "hook a"), m.commits)
+				require.Equal(t, want, m.commits)
+			})
+		})
+	}
+}
+
+func TestF3_RedeliveryRunsNoPartOfACanceledMessage(t *testing.T) {
+	for name, before := range map[string][]string{"no part is processed": nil, "a later part is processed": {"effect a-2", "effect a-2-2"}} {
+		t.Run(name, func(t *testing.T) {
+			withFillMachine(t, func(t *testing.T, m *fillMachine) {
+				m.split, m.hasUUID = true, true
+				m.restart(t, false)
+				if before != nil {
+					m.deliver(t, "a-2", "") // its first part has the ID of the second part of "a"
+				}
+				m.deliver(t, "a", "part a")
+				m.settle(t)
+				row, err := m.sys.inbox.ReadDead(t.Context(), m.dead[0].seq)
+				require.NoError(t, err)
+				require.NoError(t, m.sys.stop()) // keeps the replayed message waiting
+				m.replay(t, m.dead[0], "")
+				canceled, err := m.sys.inbox.Cancel(t.Context(), "billing", row.Envelope.Message.UUID)
+				require.NoError(t, err)
+				require.True(t, canceled.InTime, canceled)
+
+				m.restart(t, false)
+				m.deliver(t, "a", "")
+				clear(m.delivered) // a canceled event is not lost
+				m.settle(t)
+				require.Equal(t, append(before, "hook a"), m.commits)
 			})
 		})
 	}

@@ -191,8 +191,8 @@ func (m *fillMachine) replay(t fillT, dead deadEvent, failing string) {
 	require.NoError(t, err)
 }
 
-// check waits until no stored message is due or running, and then checks the guarantees.
-func (m *fillMachine) check(t fillT) {
+// settle waits until no stored message is due or running, and every delivered event is processed or dead.
+func (m *fillMachine) settle(t fillT) {
 	ctx := t.Context()
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		stored, err := m.sys.inbox.Stored(ctx, "billing")
@@ -213,6 +213,11 @@ func (m *fillMachine) check(t fillT) {
 			require.True(t, dead || slices.Contains(m.commits, m.lastEffect(event)), "event %s is lost", event)
 		}
 	}, *timeout, time.Millisecond)
+}
+
+// check calls settle, and then checks the guarantees on effects and hooks.
+func (m *fillMachine) check(t fillT) {
+	m.settle(t)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, write := range m.commits {
