@@ -47,8 +47,9 @@ func TestA14_NameOfAnEmbeddedHandlerIsTaken(t *testing.T) {
 	b := newBench(t)
 	b.Router.Router.AddNoPublisherHandler("billing", "in", b.subscriber(), nothing)
 	b.AddConsumerHandler("audit", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"}), nothing)
-	stopped := b.start(t, t.Context())
-	require.ErrorContains(t, stopped(), `the consumer name "billing" of topic "in" is already used`)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*wait)
+	defer cancel()
+	require.ErrorContains(t, b.Run(ctx), `the consumer name "billing" of topic "in" is already used`)
 }
 
 // A12: the inner middlewares are next to the handler, also when it is added while the router runs
