@@ -9,7 +9,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
 // This file compares a delivery from a broker with the retrying or dead row that has its ID, and
@@ -122,18 +121,7 @@ func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Det
 		_, err := s.beginDeadHook(d.Consumer)(ctx, hook.key) // a failed replay must not repeat the hook
 		return err
 	}
-	return storage.RetryEscaped(func(text textFunc) error {
-		return s.work.Do(ctx, func(ctx context.Context) error {
-			restore, err := s.planner.UseIndexes(ctx)
-			if err == nil {
-				err = move(ctx, text)
-			}
-			if err != nil {
-				return err
-			}
-			return restore()
-		})
-	})
+	return s.writeNested(ctx, move)
 }
 
 // deleteMoved implements [delivery.Details.MovedFrom].

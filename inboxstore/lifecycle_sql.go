@@ -39,6 +39,22 @@ func (s *Store) writeShared(ctx context.Context, fn func(ctx context.Context, te
 	})
 }
 
+// writeNested is like write, but runs fn in a savepoint of the transaction of ctx.
+func (s *Store) writeNested(ctx context.Context, fn func(ctx context.Context, text textFunc) error) error {
+	return storage.RetryEscaped(func(text textFunc) error {
+		return s.work.Do(ctx, func(ctx context.Context) error {
+			restore, err := s.planner.UseIndexes(ctx)
+			if err == nil {
+				err = fn(ctx, text)
+			}
+			if err != nil {
+				return err
+			}
+			return restore()
+		})
+	})
+}
+
 // hasLifecycle reports whether the dialect has lifecycle.sql and retry.sql. A custom dialect that
 // was copied before these files existed lacks them.
 func (s *Store) hasLifecycle() bool { return s.has("lock_record") && s.has("postpone") }

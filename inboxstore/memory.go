@@ -61,7 +61,9 @@ type Memory struct {
 
 	subscribed listeners
 	pauses     pauses.Memory
+	splitting  sync.Map // the consumers that memoryParts has marked
 	copyReader
+	partStoreSource
 }
 
 // identity is a message ID or an idempotency key, scoped to a consumer.
@@ -84,7 +86,7 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		failures: map[identity]*Failing{}, queues: map[string]*outboxstore.Memory{},
 		lastAccepted: map[string]int64{}, retries: map[identity]*memoryRetry{},
 	}
-	m.copyReader = m.readCopy
+	m.copyReader, m.partStoreSource = m.readCopy, m.parts
 	return m
 }
 

@@ -251,7 +251,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 // message erases a message that a scan has found, unless it belongs to the calling handler.
 func (r *eraser) message(ctx context.Context, m holder) error {
 	e := r.erasure
-	if r.seen[m] || m.id == rowformat.RenameMarker || e.Consumer != "" && e.Consumer != m.consumer || slices.Contains(r.caller.own, m) {
+	if r.seen[m] || m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker || e.Consumer != "" && e.Consumer != m.consumer || slices.Contains(r.caller.own, m) {
 		return nil
 	}
 	r.seen[m] = true

@@ -48,6 +48,7 @@ type Store struct {
 	lagProbe
 	copyReader
 	copyMover
+	partStoreSource
 }
 
 // Option configures a [Store].
@@ -79,6 +80,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	}
 	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
 	s.purgeSQL, s.lagProbe, s.copyReader, s.copyMover = purge.NewSQL(work), s.purgeLag, s.readCopy, s.moveCopy
+	s.partStoreSource = s.parts
 	var err error
 	s.sql, err = load(work.Dialect())
 	s.configErr = errors.Join(err, s.openQueues())

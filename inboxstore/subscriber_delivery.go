@@ -146,7 +146,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		Context:  inbox.WithKeyOf(introspect.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
 		Message:  msg,
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
-		Stored:   &delivery.Stored{Origin: origin, Key: key, Claim: held, Retry: held.retry || row.Attempt > 1},
+		Stored:   &delivery.Stored{Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1},
 	}
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -90,7 +91,8 @@ const countTimeout = 30 * time.Second
 //
 // A message whose ID or idempotency key cannot be stored is dead immediately. An invalid ID is
 // replaced with a generated ID that begins with "invalid-". If a delivery fails but the message is
-// already processed, the delivery is acked as a duplicate.
+// already processed, the delivery is acked as a duplicate. It is kept instead if a middleware may have
+// split the message, and only a part is processed.
 func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware {
 	a := newAttempts(store, cfg)
 	return func(next message.HandlerFunc) message.HandlerFunc {
@@ -118,6 +120,7 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
 	a.readCopy, a.moveCopy = identity.ReaderOf(store), identity.MoverOf(store)
+	a.parts = identity.PartStoreOf(store)
 	return a
 }
 
@@ -133,11 +136,14 @@ type attemptsStage struct {
 	// phantoms counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
 	// Package router makes this distinction before the messages reach Attempts.
-	phantoms transport.EmptyCounter
-	ids      identity.Resolver
-	payloads identity.Payloads
-	readCopy identity.CopyReader // nil for a custom store
-	moveCopy identity.CopyMover  // also nil for the memory store
+	phantoms        transport.EmptyCounter
+	ids             identity.Resolver
+	payloads        identity.Payloads
+	readCopy        identity.CopyReader // nil for a custom store
+	moveCopy        identity.CopyMover  // also nil for the memory store
+	parts           identity.PartStore  // nil for a custom store
+	markedAt        sync.Map            // by consumer; see observeSplit
+	splittingLoaded sync.Map            // by consumer; see keepingRemainder
 	// reusedIDs has the consumers for which payloads has found a reused ID.
 	reusedIDs     sync.Map
 	ambiguousIDs  sync.Map // see warnOfAmbiguousID
@@ -179,21 +185,22 @@ type executorOptions struct {
 type executor struct {
 	*attemptsStage
 	executorOptions
-	ctx       context.Context
-	number    attemptContext // ctx points to it
-	msg       *message.Message
-	next      message.HandlerFunc
-	record    identity.Record   // as identified before the application's middlewares
-	entered   delivery.Snapshot // the message at that point
-	queuedID  string            // the ID under which queueIfBlocked looked the message up
-	rowID     string            // the ID under which the failed message was stored
-	lastProbe *delivery.Probe   // nil if no probe has run
-	skipHook  bool              // see errDropped
-	spentHook bool              // the dead hook is recorded without running; see buryReused
-	policy    RetryPolicy
-	grace     time.Duration // see RetryPolicy.grace
-	holdUntil time.Time
-	timed     *timedDelivery // nil without an ack deadline
+	ctx          context.Context
+	number       attemptContext // ctx points to it
+	msg          *message.Message
+	next         message.HandlerFunc
+	record       identity.Record   // as identified before the application's middlewares
+	entered      delivery.Snapshot // the message at that point
+	queuedID     string            // the ID under which queueIfBlocked looked the message up
+	rowID        string            // the ID under which the failed message was stored
+	lastProbe    *delivery.Probe   // nil if no probe has run
+	skipHook     bool              // see errDropped
+	spentHook    bool              // the dead hook is recorded without running; see buryReused
+	hasRemainder atomic.Bool       // keepRemainder has succeeded
+	policy       RetryPolicy
+	grace        time.Duration // see RetryPolicy.grace
+	holdUntil    time.Time
+	timed        *timedDelivery // nil without an ack deadline
 	// ordered is set if the subscription preserves the order through the retry queue; see
 	// [delivery.Hold]. The blocked field then reports whether the inbox still has an unprocessed
 	// message with this message's ordering key.
@@ -296,7 +303,11 @@ func (e *executor) deliver(hasCopy bool) ([]*message.Message, error) {
 	}
 	d := e.record.Delivery
 	d.Report(delivery.Unknown, nil)
-	sighting, produced, err := e.runSighted(e.next)
+	next := e.next
+	if d.Stored != nil {
+		next = e.keepingRemainder(next)
+	}
+	sighting, produced, err := e.runSighted(next)
 	e.msg.SetContext(e.ctx)
 	e.observe(d)
 	if err != nil {
@@ -330,6 +341,9 @@ func (e *executor) begin() (counted, ok bool, err error) {
 	begun := e.countBeforeStart()
 	e.number.start(begun)
 	if begun > e.policy.MaxAttempts && begun > 0 {
+		if err := e.loadSplitting(); err != nil {
+			return true, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		}
 		err := e.markDead(e.record.WithOrigin(e.ctx, e.entered), begun-1, errBegun, logDeadAfterCrashes)
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return true, false, err
@@ -350,6 +364,16 @@ func (e *executor) afterFailure(sighting identity.Sighting, err error, counted b
 
 	if e.payloads.Differs(sighting, d) { // this message can replace the other in the retry queue
 		e.warnOfReuse()
+	}
+	// These failures are acked if the message's ID is processed.
+	if !d.FailedInside() && (!inbox.Transient(err) || errors.Is(err, errNacked)) {
+		if loadErr := e.loadSplitting(); loadErr != nil {
+			e.logUncounted(loadErr, "count", e.record.Key)
+			return errors.Join(err, loadErr)
+		}
+	}
+	if moved, moveErr := e.postponeRemainder(err); moved || moveErr != nil {
+		return moveErr
 	}
 	switch {
 	case errors.Is(err, inbox.ErrPhantom) && unsent(e.msg, e.record.Key) && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)):

@@ -41,8 +41,9 @@ import (
 // at startup if it cannot unwrap the store. Giving up lets an operator bypass a failing hook.
 //
 // A duplicate of a processed message does not become dead, so it runs no hook. The same applies to a
-// delivery that has lost its lease. If a middleware changes the ID and the duplicate cannot be told from
-// a partly processed message, it becomes dead without the hook, also in its replays.
+// delivery that has lost its lease. If a middleware changes IDs or splits messages, a duplicate may
+// be indistinguishable from a partly processed message. It then becomes dead without the hook, also in
+// its replays.
 //
 // Do not commit or roll back the transaction. A rollback is a failure of the hook. After a commit,
 // the message is dead and the hook is not retried, even if it returns an error.
@@ -91,7 +92,7 @@ func (e *executor) markInvalidDead(r identity.Record, cause error) (err error) {
 
 // markDead calls bury for a message whose failed delivery is already counted.
 func (e *executor) markDead(r identity.Record, attempts int, cause error, line logline.Error) error {
-	return e.bury(r.AssumingWhole(), attempts, true, cause, line)
+	return e.bury(r, attempts, true, cause, line)
 }
 
 // bury stores the message as dead and runs the dead hook. If that write fails, the delivery is
@@ -104,6 +105,9 @@ func (e *executor) bury(failed identity.Record, attempts int, counted bool, caus
 	r.Details.Hook, r.Details.NoHook, r.Details.LimitHook = hook, hook == nil, e.limitDeadHook
 	ctx, cancel := e.storeContext(r)
 	defer cancel()
+	if hook != nil && !e.spentHook && e.arePartsProcessed(ctx, failed.Parts()) {
+		return e.buryMaybeProcessed(failed, attempts, counted, cause, line)
+	}
 	err := e.store.Bury(ctx, r.Dead(cause, attempts))
 	var hookErr delivery.DeadHookError
 	if errors.As(err, &hookErr) && hookErr.Committed {
@@ -115,17 +119,12 @@ func (e *executor) bury(failed identity.Record, attempts int, counted bool, caus
 		return e.bury(failed.Apart(err), attempts, false, cause, line)
 	case errors.As(err, &hookErr):
 		return e.retryDeadHook(failed, attempts, counted, cause, hookErr)
+	case errors.Is(err, delivery.ErrDuplicate) && failed.MayBeSplit():
+		return e.buryMaybeProcessed(failed, attempts, counted, cause, line)
 	case errors.Is(err, delivery.ErrDuplicate) && !r.Ambiguous():
 		skip(e.msg, e.metrics, r.Key, nil, e.cfg.Logger)
 		e.adjust("forget", e.store.Forget)
 		return nil
-	case errors.Is(err, delivery.ErrDuplicate):
-		// Only the first part may be processed, so the message is kept. Its hook could undo that part.
-		if part, assumed := failed.AssumedWhole(); assumed {
-			defer func(spent bool) { e.spentHook = spent }(e.spentHook)
-			e.spentHook = e.cfg.OnDead != nil
-			return e.bury(part, attempts, counted, mayBeProcessed(cause), line)
-		}
 	case err == nil:
 		e.rowID = r.Key.MessageID
 		e.forgetOuterID(r)
@@ -137,6 +136,14 @@ func (e *executor) bury(failed identity.Record, attempts int, counted bool, caus
 		e.backoffs.begin(e.record.Key, e.policy.unstoredBackoff(attempts), true)
 	}
 	return errors.Join(cause, err)
+}
+
+// buryMaybeProcessed calls bury for a message whose known parts are processed. The message is kept, because
+// it may have further parts. Its hook does not run, because it may have none.
+func (e *executor) buryMaybeProcessed(failed identity.Record, attempts int, counted bool, cause error, line logline.Error) error {
+	defer func(spent bool) { e.spentHook = spent }(e.spentHook)
+	e.spentHook = e.cfg.OnDead != nil
+	return e.bury(failed.AsSplit(), attempts, counted, mayBeProcessed(cause), line)
 }
 
 func (e *executor) reportDead(r identity.Record, attempts int, cause error, line logline.Error) {
@@ -214,6 +221,9 @@ func (e *executor) markSwallowedDead(swallowed error, counted bool) error {
 	cause := errSwallowed
 	if swallowed != nil {
 		cause = fmt.Errorf("%w: %s", cause, swallowed.Error())
+	}
+	if moved, err := e.postponeRemainder(cause); moved || err != nil {
+		return err
 	}
 	r := e.confirmed()
 	n, err := e.fail(r, cause, counted)

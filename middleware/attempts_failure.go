@@ -41,8 +41,7 @@ func (e *executor) failedAs(r identity.Record, cause error, begun bool) error {
 		return nil
 	}
 	// A processed or canceled inner ID does not make the message a duplicate, because it may be that of the first part.
-	part, _ := r.AssumedWhole()
-	if stored := part.Distinct(); stored.Key.MessageID != r.Key.MessageID && e.isDuplicate(stored) {
+	if stored := r.Distinct(); stored.Key.MessageID != r.Key.MessageID && e.isDuplicate(stored) {
 		return nil // the message was canceled or erased under its generated ID
 	}
 	if RetryAfter(cause) > 0 {
@@ -258,6 +257,7 @@ func (e *executor) finish(err error) error {
 	defer cancel()
 	e.ctx = ctx
 	e.entered.Restore(e.msg)
+	_ = e.loadSplitting() // forceQueue logs an unavailable database
 	if kept, _ := e.forceQueue(e.confirmed()); kept {
 		return nil
 	}

@@ -106,6 +106,7 @@ func (a *attemptsStage) warnOfAmbiguousID(consumer string) error {
 
 // observe warns once per consumer if a middleware changes message IDs.
 func (e *executor) observe(d *delivery.Delivery) {
+	e.observeSplit(d)
 	if e.ids.Observe(d) {
 		key, _ := d.Confirmed()
 		identity.LogIDChanged.Log(e.cfg.Logger, fields(key))

@@ -135,7 +135,8 @@ func RouteIn(ctx context.Context) Route {
 // Stored describes the row from which the inbox delivers a message.
 type Stored struct {
 	rowformat.Origin
-	Key inbox.Key
+	Key         inbox.Key
+	OrderingKey string
 	// Claim is the store's lease on the row.
 	Claim inbox.Claim
 	// Retry is set if the row is in the retry queue, or the inbox has delivered it before.
@@ -351,6 +352,13 @@ func (d *Delivery) Parts() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.parts)
+}
+
+// HasPartWithOwnID reports whether one of the Parts has the ID with which the message was delivered or stored.
+func (d *Delivery) HasPartWithOwnID() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.ContainsFunc(d.parts, func(id string) bool { return id != "" && (id == d.entry.ID || id == d.entry.Key.MessageID) })
 }
 
 // Confirmed returns the key recorded by Confirm, and whether there is one.

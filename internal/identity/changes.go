@@ -14,6 +14,7 @@ type changes struct{ consumers sync.Map }
 type observed struct {
 	id, sameID atomic.Bool // a delivery's ID was changed, and a delivery's ID was not
 	key        atomic.Bool // a delivery's tenant or idempotency key was changed
+	splitting  atomic.Bool // see [Resolver.SetSplitting]
 }
 
 func (c *changes) of(consumer string) *observed {

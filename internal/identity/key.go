@@ -63,6 +63,8 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 		return retryKey(d.Stored, entry.Key, current, complete, first)
 	case msg.UUID != entry.UUID && !IsReused(d.Stored.Key): // a middleware derived a new message from the delivered message
 		return derivedKey(d.Stored, f.compute(msg))
+	case d.Stored.FromAccepted:
+		return inbox.Key{Consumer: d.Stored.Key.Consumer, MessageID: d.Stored.DeliveredID}
 	}
 	return d.Stored.Key
 }
@@ -110,7 +112,7 @@ func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Ke
 // hasFixedKey reports whether a message from the inbox table is deduplicated under the key in its
 // row, without recomputing that key. This is true, for example, of messages stored by Accept.
 func hasFixedKey(s *delivery.Stored) bool {
-	return !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
+	return s.FromAccepted || !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
 }
 
 // lacksKey reports whether the idempotency key in row s is empty and not confirmed by a delivery.

@@ -9,7 +9,7 @@ var LogIDChanged = logline.Risk{
 	Event:   "middleware_changes_message_id",
 	Message: "WARNING: a middleware changes the message id",
 	Detail:  "The inbox uses the changed ID, but cannot know it for a message that fails in an earlier middleware. Such a message can be processed twice if it is replayed after the retention period. After a failure, the middlewares run again without the handler and see a success, so they must not delete data that the message needs.",
-	Remedy:  "Compute the ID from the delivered message in the MessageID function.",
+	Remedy:  "Compute the ID from the delivered message in the MessageID function. If the middleware splits messages, give every part a new ID.",
 }
 
 // LogIDAmbiguous is logged once per consumer.

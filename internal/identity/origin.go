@@ -43,12 +43,15 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
 		r.Details.KeyFromMessage = provisional && !v.changes.of(consumer).key.Load() && !v.keyReadsContext(ctx, entered)
 	}
-	if provisional && v.changes.always(consumer) {
+	if !provisional {
+		return r
+	}
+	if v.changes.always(consumer) {
 		// The middlewares have not run far enough to reveal this message's ID, and different
 		// messages can share the delivered ID.
 		r.distinction = r.contentDigest()
 	}
-	return r
+	return r.unverified()
 }
 
 // NeedsProbe reports whether the message must pass the application's middlewares before it is

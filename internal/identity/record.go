@@ -3,7 +3,7 @@ package identity
 import (
 	"cmp"
 	"errors"
-	"net/url"
+	"slices"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -34,7 +34,7 @@ type Record struct {
 	// distinction is set if different messages can have the ID of Key. It is an ID that a middleware
 	// has derived from the message, or a digest of the message's content.
 	distinction string
-	whole       bool // Details.InnerID was computed in this delivery, and the message is not known to be split
+	split       bool // see [Record.AsSplit]
 }
 
 // Enter returns the record of a delivery before the application's middlewares run.
@@ -94,50 +94,56 @@ func (r Record) Probed(probe Probe) Record {
 }
 
 // Confirmed returns the record with the identity that the inbox stage computed in the latest run.
-// If that run failed earlier, the record is unchanged.
+// If that run failed earlier, the identity is unchanged.
 //
-// A run ends at its first failure, so it does not show whether a changed ID belongs to the whole
-// message or to its first part. Confirmed calls probe to find out.
+// A failed run does not show whether an ID belongs to the whole message or to its first part. Confirmed
+// calls probe to find out.
 func (r Record) Confirmed(probe Probe) Record {
 	key, ok := r.Delivery.Confirmed()
 	if !ok {
-		return r
+		return r.unverified()
 	}
 	r.Details.Probed = r.Delivery.Probed.Load()
-	id, seen := key.MessageID, r.Delivery.Parts()
-	split := seen != nil || r.Details.Parts != ""
-	if !split && (id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID || id == r.Details.InnerID && r.Details.KeyConfirmed) {
-		return r.with(key, true)
+	id, seen, known := key.MessageID, r.Delivery.Parts(), r.Parts()
+	if len(seen) > len(known) {
+		known = seen
+	}
+	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
+	if known == nil && (ownID || id == r.Details.InnerID && r.Details.KeyConfirmed) && !r.resolver.IsSplitting(key.Consumer) {
+		return r.withParts(key, nil)
+	}
+	if len(known) < 2 && ValidID(id) {
+		known = []string{id}
 	}
 	d := probe()
 	if d == nil {
-		r = r.with(key, false)
-		r.whole = !split
-		return r
+		return r.withParts(key, known)
 	}
 	r.Details.Probed = true
-	if probed, _ := d.Confirmed(); d.Parts() == nil && (seen != nil || probed.MessageID != id) {
-		return r.with(key, false) // the middlewares do not repeat their result
+	probed, _ := d.Confirmed()
+	switch parts := d.Parts(); {
+	case parts == nil && (seen != nil || probed.MessageID != id): // the middlewares do not repeat their result
+		return r.withParts(key, known)
+	case parts != nil && ownID: // the row's ID must not depend on which part has failed
+		return r.withParts(probed, parts)
+	default:
+		return r.withParts(key, parts)
 	}
-	return r.withParts(key, d.Parts())
 }
 
+// withParts applies a key of the inbox stage. parts is nil if key belongs to the whole message.
 func (r Record) withParts(key inbox.Key, parts []string) Record {
-	r.Details.Parts = url.Values{"id": parts}.Encode()
-	return r.with(key, parts == nil)
-}
-
-// with applies a key of the inbox stage. whole is false if key may belong to a part of the message.
-func (r Record) with(key inbox.Key, whole bool) Record {
 	id, details := key.MessageID, &r.Details
 	r.Key.Tenant, r.Key.IdempotencyKey, r.distinction = key.Tenant, key.IdempotencyKey, ""
-	details.KeyConfirmed, details.KeyFromMessage, details.InnerID, r.whole = true, false, "", whole
+	details.KeyConfirmed, details.KeyFromMessage, details.InnerID, details.Parts = true, false, "", encodeParts(parts...)
 	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {
 		details.InnerID = id
 	}
 	switch {
+	case id == r.Key.MessageID && parts != nil: // different messages can have the same first part
+		details.KeyConfirmed, r.distinction = false, r.contentDigest()
 	case id == r.Key.MessageID:
-	case !whole || !ValidID(id):
+	case parts != nil || !ValidID(id):
 		details.KeyConfirmed, r.distinction = false, id
 	case r.Delivery.Stored == nil: // a stored message keeps its row
 		details.DeliveredID, details.GeneratedID, r.Key.MessageID = r.Key.MessageID, true, id
@@ -168,23 +174,6 @@ func (r Record) WithGeneratedID() Record {
 
 // Ambiguous reports whether different messages can have the ID of r.Key.
 func (r Record) Ambiguous() bool { return r.distinction != "" }
-
-// AssumedWhole reports whether r takes a changed ID for that of the whole message, although no probe has
-// confirmed that. It also returns the record without this assumption.
-func (r Record) AssumedWhole() (part Record, assumed bool) {
-	assumed, r.whole = r.whole && r.Ambiguous(), false
-	return r, assumed
-}
-
-// AssumingWhole restores the assumption of [Record.AssumedWhole] for a stored message whose latest run failed
-// before the inbox stage. The dead hook could otherwise compensate for a processed message.
-func (r Record) AssumingWhole() Record {
-	_, reached := r.Delivery.Confirmed()
-	if d := r.Details; !reached && r.Delivery.Stored != nil && d.InnerID != "" && !d.KeyConfirmed && d.Parts == "" {
-		r.distinction, r.whole = d.InnerID, true
-	}
-	return r
-}
 
 // Distinct returns r with the ID of the message's row. An ambiguous ID gets a digest.
 func (r Record) Distinct() Record {
@@ -219,7 +208,7 @@ func (r Record) qualified(detail string) Record {
 func (r Record) Message() inbox.Key {
 	r = r.Distinct()
 	key, details := r.Key, r.Details
-	if details.KeyConfirmed || r.whole || details.InnerID == "" && !r.resolver.changes.always(key.Consumer) {
+	if details.Parts == "" && (details.KeyConfirmed || details.InnerID == "" && !r.resolver.changes.always(key.Consumer)) {
 		key.MessageID = OfRow(key.MessageID, details.Origin)
 	}
 	if !details.KeyConfirmed && key.Claim == nil {
@@ -228,15 +217,24 @@ func (r Record) Message() inbox.Key {
 	return key
 }
 
-// ForDeadHook returns r with the details by which the store deduplicates the dead hook.
+// ForDeadHook returns r with the details by which the store deduplicates the dead hook. A message that
+// may be split counts as whole, because the hook could otherwise compensate for a processed message.
 func (r Record) ForDeadHook() Record {
 	r = r.Distinct()
-	r.Details.RowID, r.Details.MessageID = r.Key.MessageID, r.Message().MessageID
+	row, details, parts := r.Key.MessageID, &r.Details, r.Parts()
+	details.RowID, details.MessageID = row, r.Message().MessageID
+	if r.MayBeSplit() {
+		details.MessageID = OfRow(row, details.Origin)
+	}
+	prefix, _ := cutDigest(row)
+	ownPart := slices.IndexFunc(parts, func(id string) bool { return inbox.Clean(id, maxPrefix) == prefix })
 	switch delivered := r.Delivery.Entry().Key.MessageID; {
-	case r.Details.MessageID != r.Key.MessageID:
-		r.Details.FormerID = r.Key.MessageID
-	case r.Details.InnerID == r.Key.MessageID: // release f43aed7 stored every changed ID with a digest
-		r.Details.FormerID = qualify(delivered, r.Key.MessageID)
+	case details.MessageID != row:
+		details.FormerID = row
+	case details.InnerID == row: // release f43aed7 stored every changed ID with a digest
+		details.FormerID = qualify(delivered, row)
+	case ownPart >= 0: // the message's other rows have that ID in common
+		details.FormerID = parts[ownPart]
 	}
 	return r
 }
@@ -249,7 +247,7 @@ func (r Record) CountedIDs(queued bool) []string {
 		return []string{r.Key.MessageID}
 	}
 	if queued {
-		r = r.with(key, false).Distinct()
+		r = r.withParts(key, []string{key.MessageID}).Distinct()
 	}
 	return []string{key.MessageID, r.Key.MessageID}
 }

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/base32"
 	"maps"
-	"net/url"
 	"regexp"
 	"slices"
 
@@ -142,8 +141,7 @@ func OfRow(id string, origin rowformat.Origin) string {
 
 // Others returns the IDs under which the message in a row is deduplicated, except that of the row.
 func Others(id string, origin rowformat.Origin) []string {
-	parts, _ := url.ParseQuery(origin.Parts) // malformed entries are left out
-	return slices.DeleteFunc(append(parts["id"], OfRow(id, origin)), func(other string) bool { return other == id })
+	return slices.DeleteFunc(append(partsOf(origin), OfRow(id, origin)), func(other string) bool { return other == id })
 }
 
 // CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.

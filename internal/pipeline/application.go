@@ -61,7 +61,7 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 			return nil, probe.Err
 		}
 		watched := delivery.Watched(ctx)
-		produced, err := next(msg)
+		produced, err := s.runPart(msg, next)
 		if s.Pause != nil && watched != nil {
 			watched.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
 		}
@@ -76,6 +76,18 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		delivery.In(msg.Context()).SetInnerErr(err)
 		return produced, err
 	}
+}
+
+func (s Stages) runPart(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+	if d := delivery.In(msg.Context()); d != nil && s.Attempts != nil {
+		if _, again := d.Confirmed(); again {
+			if err := s.Attempts.NextPart(msg); err != nil {
+				d.Leave(err)
+				return nil, err
+			}
+		}
+	}
+	return next(msg)
 }
 
 // aroundHandler runs directly outside the handler. It records the message's correlation ID, which the

@@ -78,6 +78,9 @@ type Attempts interface {
 	Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error)
 	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
 	StorePaused(msg *message.Message, next message.HandlerFunc) bool
+	// NextPart is called if the application's middlewares pass on a message again in the same delivery,
+	// for example as another part of a split message. After an error, that message must not run.
+	NextPart(msg *message.Message) error
 	// SkipStored is a stage inside the application's middlewares. It skips a repeated record that is
 	// retrying or dead under an ID from those middlewares.
 	SkipStored(next message.HandlerFunc) message.HandlerFunc

@@ -1,5 +1,5 @@
 // Package rowformat reads and writes the state that stored rows encode in text columns: the retry
-// queue suffix of the consumer name, the original versions of edited messages, the rename marker,
+// queue suffix of the consumer name, the original versions of edited messages, the consumer markers,
 // and the delivery header in the metadata. It also derives consumer names and the message IDs of
 // CloudEvents.
 //
@@ -38,6 +38,10 @@ func Consumer(queue string) string { return strings.TrimSuffix(queue, RetrySuffi
 // RenameMarker is the message ID of the inbox row that records when a consumer started to use its
 // current name.
 const RenameMarker = "(since then the consumer has this name)"
+
+// SplitMarker is the message ID of the inbox row that records that a consumer's middleware has given a
+// message's own ID to one of its parts. Like a [RenameMarker], the row is never purged.
+const SplitMarker = "(the consumer splits messages)"
 
 // OriginalMark is the start of [OriginalSuffix]. When a dead message is edited, its previous
 // version is saved in a row whose consumer or topic has that suffix, as in "billing (as it was 1)".
@@ -137,7 +141,10 @@ type Origin struct {
 	// comes from a middleware or has a digest.
 	DeliveredID string `json:"delivered_id,omitempty"`
 	// Parts holds the IDs of the messages into which a middleware splits the message, as a URL query.
+	// A single ID means that the message may have further parts.
 	Parts string `json:"parts,omitempty"`
+	// FromAccepted is set if the row holds the remaining parts of a message that Accept stored under DeliveredID.
+	FromAccepted bool `json:"from_accepted,omitempty"`
 	// Probed is set if the application's middlewares have passed the message on in a probe or a failed
 	// run. They may then mistake its next delivery for a duplicate.
 	Probed bool `json:"probed,omitempty"`

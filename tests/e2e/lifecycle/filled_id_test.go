@@ -18,17 +18,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // TestB16_FilledInIDsMatchModel delivers events to a middleware that sets their UUID, which Strict rejects.
-// The middleware may also split each event into two parts. With or without Strict:
+// The middleware may also split events into two parts, and keep the UUID for the first. With or without Strict:
 //   - Every delivery is acked, so it cannot block a partition.
 //   - Every event is dead or has all its effects, and no effect is repeated.
 //   - The dead hook commits at most once for an event that has an ID, and never after its last effect.
 func TestB16_FilledInIDsMatchModel(t *testing.T) {
-	for _, engine := range []string{"memory", "sqlite"} {
+	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			db, counts := openDatabase(t, engine), coverage{}
 			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
@@ -36,8 +37,11 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 					require.NoError(t, db.clear())
 				}
 				m := newFillMachine(db, counts)
-				m.split, m.hasUUID = oneIn(t, 2), oneIn(t, 2)
-				t.Logf("split: %v, delivered with a UUID: %v", m.split, m.hasUUID)
+				m.split, m.hasUUID, m.mode = oneIn(t, 2), oneIn(t, 2), pick(t, "", "shared", "leased")
+				if oneIn(t, 2) {
+					m.split, m.hasUUID, m.keepsID = true, true, true
+				}
+				t.Logf("split: %v, delivered with a UUID: %v, keeps it: %v, mode: %q", m.split, m.hasUUID, m.keepsID, m.mode)
 				defer func() { require.NoError(t, m.sys.stop()) }()
 				m.restart(t, oneIn(t, 3))
 				for range 4 + index(t, 12) {
@@ -45,10 +49,13 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 					m.check(t)
 				}
 			})
-			counts.require(t, "deliver", "replay", "replay of a duplicate", "duplicate under Strict")
+			counts.require(t, "deliver", "accept", "replay", "replay of a duplicate", "duplicate under Strict", "failure after the delivered ID")
 		})
 	}
 }
+
+// unsplit is an event that the middleware never splits.
+const unsplit = "unsplit"
 
 // fillT is a *testing.T or a *rapid.T.
 type fillT interface {
@@ -61,16 +68,20 @@ type fillMachine struct {
 	sys       *system
 	source    *broker
 	counts    coverage
-	split     bool // the middleware passes on two parts
-	hasUUID   bool // the broker's messages have a UUID, which the middleware replaces
-	keepsID   bool // the first part has the delivered UUID
+	split     bool                          // the middleware passes on two parts
+	hasUUID   bool                          // the broker's messages have a UUID, which the middleware replaces
+	keepsID   bool                          // the first part has the delivered UUID
+	mode      string                        // "shared", "leased" or ""
+	messageID func(*message.Message) string // may be nil
 	strict    bool
 	delivered map[string]bool
 	dead      []deadEvent // from the last check
 
-	mu      sync.Mutex
-	failing string   // "middleware", "handler", "part UUID", "after" (the first part), "after, then middleware" or ""
-	commits []string // "effect PART" or "hook EVENT"
+	mu       sync.Mutex
+	failing  string             // "middleware", "handler", "part UUID", "after" (the first part), "after, then middleware", "end" or ""
+	commits  []string           // "effect PART" or "hook EVENT"
+	hasSplit bool               // the middleware has passed on a second part
+	reached  func(where string) // if set, it runs at each point that can fail
 }
 
 type deadEvent struct {
@@ -84,8 +95,11 @@ func newFillMachine(db *database, counts coverage) *fillMachine {
 
 // lastEffect returns the write that completes an event.
 func (m *fillMachine) lastEffect(event string) string {
-	if m.split {
+	switch {
+	case m.split && event != unsplit:
 		event += "-2"
+	case m.keepsID:
+		event = "delivered-" + event
 	}
 	return "effect " + event
 }
@@ -101,10 +115,16 @@ func (m *fillMachine) middleware(next message.HandlerFunc) message.HandlerFunc {
 		if _, err := next(msg); err != nil {
 			return nil, err
 		}
-		if err := m.fail("after"); err != nil || !m.split {
+		if err := m.fail("after"); err != nil || !m.split || string(msg.Payload) == unsplit {
 			return nil, err
 		}
-		return next(message.NewMessageWithContext(msg.Context(), string(msg.Payload)+"-2", msg.Payload))
+		m.mu.Lock()
+		m.hasSplit = true
+		m.mu.Unlock()
+		if _, err := next(message.NewMessageWithContext(msg.Context(), string(msg.Payload)+"-2", msg.Payload)); err != nil {
+			return nil, err
+		}
+		return nil, m.fail("end")
 	}
 }
 
@@ -120,9 +140,20 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 	}, watermill.NopLogger{})
 	require.NoError(t, err)
 	r.AddMiddleware(m.middleware)
-	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, router.SubscriberConfig{Ordered: router.Off}), func(msg *message.Message) error {
+	cfg := router.SubscriberConfig{Ordered: router.Off, MessageID: m.messageID}
+	switch m.mode {
+	case "shared":
+		cfg.Batch = 4
+	case "leased":
+		cfg.Mode = router.Leased
+	}
+	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, cfg), func(msg *message.Message) error {
 		if err := cmp.Or(m.fail("handler"), m.fail("part "+msg.UUID)); err != nil {
 			return err
+		}
+		if m.mode == "leased" {
+			m.record("effect " + msg.UUID)
+			return nil
 		}
 		return m.commit(msg.Context(), "effect "+msg.UUID)
 	})
@@ -130,6 +161,12 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 }
 
 func (m *fillMachine) fail(where string) error {
+	m.mu.Lock()
+	reached := m.reached
+	m.mu.Unlock()
+	if reached != nil {
+		reached(where)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -143,11 +180,13 @@ func (m *fillMachine) fail(where string) error {
 }
 
 func (m *fillMachine) commit(ctx context.Context, write string) error {
-	return uow.AfterCommit(ctx, func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.commits = append(m.commits, write)
-	})
+	return uow.AfterCommit(ctx, func() { m.record(write) })
+}
+
+func (m *fillMachine) record(write string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.commits = append(m.commits, write)
 }
 
 // prepare selects where the next runs fail, and reports whether the event is already processed.
@@ -159,20 +198,47 @@ func (m *fillMachine) prepare(event, failing string) (processed bool) {
 }
 
 func (m *fillMachine) step(t *rapid.T) {
+	event := pick(t, "a", "a", "b", unsplit)
+	failures := []string{"", "", "handler", "part " + event + "-2", "end"}
+	m.mu.Lock()
+	// Until the middleware has split a message, a failure after the delivered ID is outside the
+	// contract; see TestA4_FailureAfterAWholeMessageIsAcked.
+	if !m.keepsID || m.hasSplit {
+		failures = append(failures, "after", "after", "after, then middleware")
+	}
+	m.mu.Unlock()
+	if m.keepsID { // otherwise a delivery that fails early has no identity
+		failures = append(failures, "middleware")
+	}
 	switch {
 	case oneIn(t, 4):
-		m.restart(t, !m.strict)
+		m.restart(t, !m.strict && oneIn(t, 2))
 	case len(m.dead) > 0 && oneIn(t, 2):
-		m.replay(t, pick(t, m.dead...), pick(t, "", "handler", "after", "middleware", "middleware"))
-	default: // the middleware does not fail, because the delivery would have no identity
-		m.deliver(t, pick(t, "a", "a", "b"), pick(t, "", "", "handler", "after", "after, then middleware"))
+		m.replay(t, pick(t, m.dead...), pick(t, append(failures, "middleware", "middleware")...))
+	case m.keepsID && oneIn(t, 3):
+		m.accept(t, event, pick(t, failures...))
+	default:
+		m.deliver(t, event, pick(t, failures...))
 	}
+}
+
+func (m *fillMachine) accept(t fillT, event, failing string) {
+	t.Logf("accept %s, failing: %q", event, failing)
+	m.counts["accept"]++
+	m.prepare(event, failing)
+	m.delivered[event] = true
+	msg := message.NewMessage("delivered-"+event, []byte(event))
+	_, err := m.sys.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: msg}})
+	require.NoError(t, err)
 }
 
 func (m *fillMachine) deliver(t fillT, event, failing string) {
 	t.Logf("deliver %s, failing: %q", event, failing)
 	if m.counts["deliver"]++; m.prepare(event, failing) && m.strict {
 		m.counts["duplicate under Strict"]++
+	}
+	if m.keepsID && failing == "after" {
+		m.counts["failure after the delivered ID"]++
 	}
 	m.delivered[event] = true
 	msg := message.NewMessage("", []byte(event))

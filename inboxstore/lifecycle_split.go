@@ -1,0 +1,63 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+type partStoreSource = ident.PartStoreSource
+
+// sqlParts implements [ident.PartStore] for a Store.
+type sqlParts struct{ store *Store }
+
+func (s *Store) parts() ident.PartStore { return sqlParts{s} }
+
+func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
+	s := p.store
+	return s.own(ctx, func(ctx context.Context) error {
+		return s.execIfDefined(ctx, "name_consumer", consumer, rowformat.SplitMarker)
+	})
+}
+
+func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
+	var state string
+	if err := p.store.peekRow(ctx, "exists", []any{consumer, rowformat.SplitMarker}, &state); err != nil {
+		return false, fmt.Errorf("inboxstore: check for split messages: %w", err)
+	}
+	return state != "", nil
+}
+
+func (p sqlParts) KeepRemainder(ctx context.Context, postponed inbox.Postponed, details delivery.Details, wait time.Duration) error {
+	s, r := p.store, newRecord(postponed, callOptions{Details: details})
+	if !s.hasLifecycle() {
+		return nil
+	}
+	r.fail(postponed.Error, 0)
+	return s.writeNested(ctx, func(ctx context.Context, text textFunc) error { return s.insert(ctx, r, wait, text) })
+}
+
+// memoryParts implements [ident.PartStore] for a Memory.
+type memoryParts struct{ memory *Memory }
+
+func (m *Memory) parts() ident.PartStore { return memoryParts{m} }
+
+func (p memoryParts) MarkSplitting(_ context.Context, consumer string) error {
+	p.memory.splitting.Store(consumer, true)
+	return nil
+}
+
+func (p memoryParts) IsSplitting(_ context.Context, consumer string) (bool, error) {
+	_, marked := p.memory.splitting.Load(consumer)
+	return marked, nil
+}
+
+// KeepRemainder does nothing, because a Memory does not survive a crash.
+func (memoryParts) KeepRemainder(context.Context, inbox.Postponed, delivery.Details, time.Duration) error {
+	return nil
+}

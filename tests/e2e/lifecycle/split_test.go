@@ -1,0 +1,177 @@
+package lifecycle_test
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+)
+
+// withSplitter runs a scenario for a middleware whose first part keeps the delivered ID.
+func withSplitter(t *testing.T, scenario func(*testing.T, *fillMachine)) {
+	withFillMachine(t, func(t *testing.T, m *fillMachine) {
+		m.split, m.hasUUID, m.keepsID = true, true, true
+		scenario(t, m)
+	})
+}
+
+// stopAt makes the next run wait at a point of the middleware or the handler. arrived is closed when it waits.
+func (m *fillMachine) stopAt(point string) (arrived <-chan struct{}, resume func()) {
+	waiting, resumed := make(chan struct{}), make(chan struct{})
+	var first sync.Once
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.reached = func(where string) {
+		if where == point {
+			first.Do(func() { close(waiting); <-resumed })
+		}
+	}
+	return waiting, sync.OnceFunc(func() { close(resumed) })
+}
+
+func requireSignal(t *testing.T, signal <-chan struct{}) {
+	select {
+	case <-signal:
+	case <-time.After(*timeout):
+		require.FailNow(t, "the run has not reached the expected point")
+	}
+}
+
+// The library observes the same calls as for a message whose second part was never passed on. It must ack
+// this message, so it can keep the other only if the consumer has split a message before.
+func TestA4_FailureAfterAWholeMessageIsAcked(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.restart(t, false)
+		m.deliver(t, unsplit, "after")
+		m.deliver(t, unsplit, "middleware")
+		m.check(t)
+		require.Empty(t, m.dead)
+		require.Equal(t, []string{"effect delivered-" + unsplit}, m.commits)
+	})
+}
+
+func TestA3_SplittingIsKnownAfterARestartAPurgeAndAnErasure(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.restart(t, false)
+		m.deliver(t, "a", "")
+		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{Consumer: "billing", MessageID: "(the consumer splits messages)"})
+		require.NoError(t, err)
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			_, err := m.sys.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: time.Hour}, 100)
+			require.NoError(c, err)
+			found, err := m.sys.inbox.Find(t.Context(), inbox.Lookup{MessageID: "a-2"})
+			require.NoError(c, err)
+			require.Empty(c, found)
+		}, *timeout, time.Millisecond)
+
+		m.restart(t, false)
+		m.deliver(t, "b", "after")
+		m.check(t)
+		require.Len(t, m.dead, 1)
+		m.replay(t, m.dead[0], "")
+		m.check(t)
+		require.Equal(t, []string{"effect delivered-a", "effect a-2", "effect delivered-b", "effect b-2"}, m.commits)
+	})
+}
+
+func TestB6_LaterPartOfAStoredMessageBecomesDead(t *testing.T) {
+	for name, store := range map[string]func(*testing.T, *fillMachine){
+		"accepted": func(t *testing.T, m *fillMachine) { m.accept(t, "a", "part a-2") },
+		"replayed": func(t *testing.T, m *fillMachine) {
+			m.deliver(t, "a", "handler")
+			m.check(t)
+			m.replay(t, m.dead[0], "part a-2")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSplitter(t, func(t *testing.T, m *fillMachine) {
+				// An accepted message is deduplicated under its UUID, whatever this function returns.
+				m.messageID = func(msg *message.Message) string { return "custom-" + msg.UUID }
+				m.restart(t, false)
+				store(t, m)
+				m.check(t)
+				require.Len(t, m.dead, 1)
+				m.replay(t, m.dead[0], "")
+				m.check(t)
+				require.ElementsMatch(t, []string{"effect delivered-a", "hook a", "effect a-2"}, m.commits)
+			})
+		})
+	}
+}
+
+func TestB4_AcceptedMessageSurvivesACrashBetweenParts(t *testing.T) {
+	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
+		t.Run(engine, func(t *testing.T) {
+			m := newFillMachine(openDatabase(t, engine), coverage{})
+			m.split, m.hasUUID, m.keepsID = true, true, true
+			m.mode = "leased" // a waiting handler then has no transaction
+			defer func() { require.NoError(t, m.sys.stop()) }()
+			m.crashAt(t, "a", "part a-2") // the consumer's first split message
+			m.crashAt(t, "b", "after")
+			m.mode = ""
+			m.crashAt(t, "c", "after")
+		})
+	}
+}
+
+// crashAt accepts an event, and stops its delivery at a point. Another delivery must then be able to finish it.
+func (m *fillMachine) crashAt(t *testing.T, event, point string) {
+	m.restart(t, false)
+	arrived, resume := m.stopAt(point)
+	defer resume()
+	m.accept(t, event, "")
+	requireSignal(t, arrived) // the database is now in the same state as after a crash
+
+	waiting, err := m.sys.sql.ListWaiting(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Len(t, waiting, 1)
+	m.mu.Lock()
+	m.reached = nil
+	m.mu.Unlock()
+	if point != "after" {
+		resume() // the part's lease would delay another delivery
+	} else {
+		_, err = m.sys.sql.RetryNow(t.Context(), waiting[0].Seq)
+		require.NoError(t, err)
+	}
+	m.check(t)
+	require.Empty(t, m.dead)
+}
+
+func TestF5_ErasedMessageLeavesNoRemainder(t *testing.T) {
+	for _, point := range []string{"middleware", "after"} {
+		t.Run(point, func(t *testing.T) {
+			withSplitter(t, func(t *testing.T, m *fillMachine) {
+				m.restart(t, false)
+				m.deliver(t, "a", "")
+				arrived, resume := m.stopAt(point)
+				defer resume()
+				m.accept(t, "b", point)
+				requireSignal(t, arrived)
+				_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: "delivered-b"})
+				require.NoError(t, err)
+				resume()
+				require.NoError(t, m.sys.stop()) // waits for the delivery
+				stored, err := m.sys.inbox.Stored(t.Context(), "billing")
+				require.NoError(t, err)
+				require.Zero(t, stored)
+			})
+		})
+	}
+}
+
+func TestB14_NoHookRunsAfterTheLastPart(t *testing.T) {
+	withFillMachine(t, func(t *testing.T, m *fillMachine) {
+		m.split, m.hasUUID = true, true
+		m.restart(t, false)
+		m.deliver(t, "a", "end")
+		m.check(t)
+		require.Equal(t, []string{"effect a", "effect a-2"}, m.commits)
+	})
+}
