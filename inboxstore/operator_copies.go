@@ -86,8 +86,8 @@ func (c *copies) keys(row *fact) []inbox.Key { return append(c.ownKeys(row), c.p
 
 // partKeys returns the keys of the other known parts of a message that a middleware splits.
 func (c *copies) partKeys(row *fact) (keys []inbox.Key) {
-	for _, id := range ident.Others(c.id, row.origin) {
-		if id != row.origin.InnerID && ident.ValidID(id) {
+	for _, id := range ident.PartsOf(row.origin) {
+		if id != c.id && id != row.origin.InnerID && ident.ValidID(id) {
 			keys = append(keys, inbox.Key{Consumer: c.consumer, MessageID: id, Tenant: row.Tenant})
 		}
 	}

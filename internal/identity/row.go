@@ -141,7 +141,7 @@ func OfRow(id string, origin rowformat.Origin) string {
 
 // Others returns the IDs under which the message in a row is deduplicated, except that of the row.
 func Others(id string, origin rowformat.Origin) []string {
-	return slices.DeleteFunc(append(partsOf(origin), OfRow(id, origin)), func(other string) bool { return other == id })
+	return slices.DeleteFunc(append(PartsOf(origin), OfRow(id, origin)), func(other string) bool { return other == id })
 }
 
 // CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.

@@ -46,15 +46,16 @@ func (v *Resolver) IsSplitting(consumer string) bool { return v.changes.of(consu
 // SetSplitting records that a middleware of the consumer has given a message's own ID to a part.
 func (v *Resolver) SetSplitting(consumer string) { v.changes.of(consumer).splitting.Store(true) }
 
-func partsOf(origin rowformat.Origin) []string {
+// PartsOf returns the IDs in [rowformat.Origin.Parts].
+func PartsOf(origin rowformat.Origin) []string {
 	parts, _ := url.ParseQuery(origin.Parts) // malformed entries are left out
 	return parts["id"]
 }
 
 func encodeParts(ids ...string) string { return url.Values{"id": ids}.Encode() }
 
-// Parts returns the IDs of the message's known parts; see [rowformat.Origin.Parts].
-func (r Record) Parts() []string { return partsOf(r.Details.Origin) }
+// Parts returns the IDs of the message's known parts.
+func (r Record) Parts() []string { return PartsOf(r.Details.Origin) }
 
 // MayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a part.
 func (r Record) MayBeSplit() bool {

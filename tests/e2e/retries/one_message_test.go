@@ -2,6 +2,7 @@ package retries_test
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,6 +27,7 @@ type operator interface {
 	Reschedule(ctx context.Context, consumer, id string, due time.Time) (inbox.ChangeResult, error)
 	Erase(context.Context, inbox.Erasure) (inbox.EraseResult, error)
 	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
+	Failing(context.Context, inboxstore.DeadFilter) ([]inboxstore.Failing, error)
 	Purge(context.Context, inboxstore.Retention, int) (int64, error)
 }
 
@@ -290,6 +292,21 @@ func TestF3_F5_RescheduleAndEraseReachEveryCopy(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 2, erased.Canceled)
 		require.Zero(t, a.stored().Waiting)
+	})
+}
+
+func TestF5_ErasingASeparateRowKeepsTheOtherMessage(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.sub.OrderingKey = nil
+		a.fail(a.start(before(a.failIfDown)), charge("a", "1"), charge("a", "2"))
+		failing, err := a.store.(operator).Failing(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		separate := slices.IndexFunc(failing, func(f inboxstore.Failing) bool { return f.MessageID != "a" })
+		require.NotEqual(t, -1, separate)
+		erased, err := a.store.(operator).Erase(t.Context(), inbox.Erasure{MessageID: failing[separate].MessageID})
+		require.NoError(t, err)
+		require.Equal(t, 1, erased.Canceled)
+		require.EqualValues(t, 1, a.stored().Waiting)
 	})
 }
 
