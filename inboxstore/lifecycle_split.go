@@ -19,15 +19,24 @@ type sqlParts struct{ store *Store }
 func (s *Store) parts() ident.PartStore { return sqlParts{s} }
 
 func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
-	s := p.store
-	return s.own(ctx, func(ctx context.Context) error {
-		return s.execIfDefined(ctx, "name_consumer", consumer, rowformat.SplitMarker)
-	})
+	return p.store.own(ctx, func(ctx context.Context) error { return p.mark(ctx, consumer) })
+}
+
+func (p sqlParts) mark(ctx context.Context, consumer string) error {
+	return p.store.execIfDefined(ctx, "name_consumer", rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
+}
+
+// copyMark marks a renamed consumer if its former name is marked.
+func (p sqlParts) copyMark(ctx context.Context, former, consumer string) error {
+	if state, err := p.store.inboxState(ctx, rowformat.DeadHookConsumer(former), rowformat.SplitMarker); err != nil || state == "" {
+		return err
+	}
+	return p.mark(ctx, consumer)
 }
 
 func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
 	var state string
-	if err := p.store.peekRow(ctx, "exists", []any{consumer, rowformat.SplitMarker}, &state); err != nil {
+	if err := p.store.peekRow(ctx, "exists", []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}, &state); err != nil {
 		return false, fmt.Errorf("inboxstore: check for split messages: %w", err)
 	}
 	return state != "", nil

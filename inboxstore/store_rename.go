@@ -47,12 +47,15 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	return kept, nil
 }
 
-// markRename inserts the rename marker and copies the former name's pause, unless the marker exists.
+// markRename inserts the rename marker and copies the former name's split marker and pause, unless the marker exists.
 func (s *Store) markRename(ctx context.Context, consumer, former string) error {
 	if state, err := s.inboxState(ctx, consumer, rowformat.RenameMarker); err != nil || state != "" {
 		return err
 	}
 	if _, err := s.exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil || former == "" {
+		return err
+	}
+	if err := (sqlParts{s}).copyMark(ctx, former, consumer); err != nil {
 		return err
 	}
 	if err := s.optional.pauses.Copy(ctx, former, consumer); !errors.Is(err, errors.ErrUnsupported) {

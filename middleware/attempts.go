@@ -136,14 +136,14 @@ type attemptsStage struct {
 	// phantoms counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
 	// Package router makes this distinction before the messages reach Attempts.
-	phantoms        transport.EmptyCounter
-	ids             identity.Resolver
-	payloads        identity.Payloads
-	readCopy        identity.CopyReader // nil for a custom store
-	moveCopy        identity.CopyMover  // also nil for the memory store
-	parts           identity.PartStore  // nil for a custom store
-	markedAt        sync.Map            // by consumer; see observeSplit
-	splittingLoaded sync.Map            // by consumer; see keepingRemainder
+	phantoms              transport.EmptyCounter
+	ids                   identity.Resolver
+	payloads              identity.Payloads
+	readCopy              identity.CopyReader // nil for a custom store
+	moveCopy              identity.CopyMover  // also nil for the memory store
+	parts                 identity.PartStore  // nil for a custom store
+	markReads, markWrites throttle
+	markMu                sync.Mutex // see refreshMark
 	// reusedIDs has the consumers for which payloads has found a reused ID.
 	reusedIDs     sync.Map
 	ambiguousIDs  sync.Map // see warnOfAmbiguousID
@@ -341,7 +341,7 @@ func (e *executor) begin() (counted, ok bool, err error) {
 	begun := e.countBeforeStart()
 	e.number.start(begun)
 	if begun > e.policy.MaxAttempts && begun > 0 {
-		if err := e.loadSplitting(); err != nil {
+		if err := e.loadMark(countTimeout); err != nil {
 			return true, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 		}
 		err := e.markDead(e.record.WithOrigin(e.ctx, e.entered), begun-1, errBegun, logDeadAfterCrashes)
@@ -365,14 +365,10 @@ func (e *executor) afterFailure(sighting identity.Sighting, err error, counted b
 	if e.payloads.Differs(sighting, d) { // this message can replace the other in the retry queue
 		e.warnOfReuse()
 	}
-	// These failures are acked if the message's ID is processed.
-	if !d.FailedInside() && (!inbox.Transient(err) || errors.Is(err, errNacked)) {
-		if loadErr := e.loadSplitting(); loadErr != nil {
-			e.logUncounted(loadErr, "count", e.record.Key)
-			return errors.Join(err, loadErr)
-		}
+	if checkErr := e.checkForParts(err); checkErr != nil {
+		return errors.Join(err, checkErr)
 	}
-	if moved, moveErr := e.postponeRemainder(err); moved || moveErr != nil {
+	if moved, moveErr := e.failRemainder(err); moved || moveErr != nil {
 		return moveErr
 	}
 	switch {

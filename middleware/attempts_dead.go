@@ -105,7 +105,7 @@ func (e *executor) bury(failed identity.Record, attempts int, counted bool, caus
 	r.Details.Hook, r.Details.NoHook, r.Details.LimitHook = hook, hook == nil, e.limitDeadHook
 	ctx, cancel := e.storeContext(r)
 	defer cancel()
-	if hook != nil && !e.spentHook && e.arePartsProcessed(ctx, failed.Parts()) {
+	if hook != nil && !e.spentHook && e.arePartsProcessed(ctx, failed) {
 		return e.buryMaybeProcessed(failed, attempts, counted, cause, line)
 	}
 	err := e.store.Bury(ctx, r.Dead(cause, attempts))
@@ -222,7 +222,7 @@ func (e *executor) markSwallowedDead(swallowed error, counted bool) error {
 	if swallowed != nil {
 		cause = fmt.Errorf("%w: %s", cause, swallowed.Error())
 	}
-	if moved, err := e.postponeRemainder(cause); moved || err != nil {
+	if moved, err := e.failRemainder(Permanent(cause)); moved || err != nil {
 		return err
 	}
 	r := e.confirmed()

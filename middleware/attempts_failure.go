@@ -44,6 +44,10 @@ func (e *executor) failedAs(r identity.Record, cause error, begun bool) error {
 	if stored := r.Distinct(); stored.Key.MessageID != r.Key.MessageID && e.isDuplicate(stored) {
 		return nil // the message was canceled or erased under its generated ID
 	}
+	if e.isCanceled(r) {
+		skip(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
+		return nil
+	}
 	if RetryAfter(cause) > 0 {
 		r.Details.Grace = e.grace
 	}
@@ -257,7 +261,7 @@ func (e *executor) finish(err error) error {
 	defer cancel()
 	e.ctx = ctx
 	e.entered.Restore(e.msg)
-	_ = e.loadSplitting() // forceQueue logs an unavailable database
+	_ = e.loadMark(markTimeout) // forceQueue logs an unavailable database
 	if kept, _ := e.forceQueue(e.confirmed()); kept {
 		return nil
 	}

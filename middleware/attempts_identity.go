@@ -115,7 +115,7 @@ func (e *executor) observe(d *delivery.Delivery) {
 
 // identified returns the record with which to store the message before its handler runs.
 func (e *executor) identified() identity.Record {
-	if !e.record.NeedsProbe(e.ctx, e.entered) {
+	if e.refreshMark(); !e.record.NeedsProbe(e.ctx, e.entered) {
 		return e.record
 	}
 	return e.probedRecord()

@@ -3,9 +3,9 @@
 
 -- Records when a consumer first used its current name, unless that is already recorded. The record
 -- is a special row of inbox_messages, the rename marker. Its state is 'a' (accepted), because the
--- purge deletes only processed rows.
+-- purge deletes only processed rows. The statement also inserts the split marker.
 --
--- Arguments: ?1 consumer, ?2 message ID of the rename marker.
+-- Arguments: ?1 consumer, ?2 message ID of the marker.
 -- name: name_consumer
 INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', ?1, ?2) ON CONFLICT DO NOTHING;
 

@@ -65,6 +65,7 @@ type Delivery struct {
 	cause        error
 	innerErr     error
 	failedInside bool
+	passedInside bool
 
 	correlationID    string // see NoteCorrelationID
 	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID
@@ -358,7 +359,9 @@ func (d *Delivery) Parts() []string {
 func (d *Delivery) HasPartWithOwnID() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.ContainsFunc(d.parts, func(id string) bool { return id != "" && (id == d.entry.ID || id == d.entry.Key.MessageID) })
+	return slices.ContainsFunc(d.parts, func(id string) bool {
+		return id != "" && (id == d.entry.ID || id == d.entry.Key.MessageID || d.Stored != nil && id == d.Stored.DeliveredID)
+	})
 }
 
 // Confirmed returns the key recorded by Confirm, and whether there is one.
@@ -416,6 +419,7 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.outcome, d.cause, d.failedInside = outcome, cause, d.failedInside && outcome == Failed
+	d.passedInside = d.passedInside || outcome == Duplicate
 }
 
 // Leave records the result of the middleware that runs the handler and commits its work. The
@@ -424,7 +428,7 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 func (d *Delivery) Leave(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.failedInside = err != nil; err != nil {
+	if d.failedInside, d.passedInside = err != nil, err == nil; err != nil {
 		d.outcome, d.cause = Failed, err
 		d.Probed.Store(true) // a deduplicating middleware would drop the retry
 	} else if d.outcome != Duplicate {
@@ -438,6 +442,13 @@ func (d *Delivery) FailedInside() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.failedInside
+}
+
+// PassedInside reports whether the latest run that reached the deduplication was handled or skipped as a duplicate.
+func (d *Delivery) PassedInside() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.passedInside
 }
 
 // Outcome returns the most recently recorded outcome and its cause. d may be nil.

@@ -9,7 +9,17 @@ var LogIDChanged = logline.Risk{
 	Event:   "middleware_changes_message_id",
 	Message: "WARNING: a middleware changes the message id",
 	Detail:  "The inbox uses the changed ID, but cannot know it for a message that fails in an earlier middleware. Such a message can be processed twice if it is replayed after the retention period. After a failure, the middlewares run again without the handler and see a success, so they must not delete data that the message needs.",
-	Remedy:  "Compute the ID from the delivered message in the MessageID function. If the middleware splits messages, give every part a new ID.",
+	Remedy:  "Compute the ID from the delivered message in the MessageID function. If the middleware splits messages, derive each part's ID from the delivered ID, such as ID/1, and add this event to Config.AcceptWarnings.",
+}
+
+// LogFailedAfterCommit is logged for each such delivery, unless the consumer is known to split messages.
+//
+// Strict: The message is retried, and then becomes a dead letter without the dead hook.
+var LogFailedAfterCommit = logline.Risk{
+	Event:   "middleware_failed_after_commit",
+	Message: "WARNING: a middleware failed after the message was processed",
+	Detail:  "The handler's writes are committed, so the delivery is acked as a duplicate unless Config.Strict is set. The middleware's remaining work is then lost, including any further parts of a split message.",
+	Remedy:  "Move that work into the handler. If the middleware splits messages, derive every part's ID from the delivered ID, such as ID/1.",
 }
 
 // LogIDAmbiguous is logged once per consumer.

@@ -63,7 +63,7 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 func (r Record) NeedsProbe(ctx context.Context, entered delivery.Snapshot) bool {
 	v := r.resolver
 	o := v.changes.of(r.Key.Consumer)
-	return o.id.Load() || o.key.Load() || v.IdempotencyKey != nil && (!o.sameID.Load() || v.keyReadsContext(ctx, entered))
+	return o.id.Load() || o.key.Load() || o.splitting.Load() || v.IdempotencyKey != nil && (!o.sameID.Load() || v.keyReadsContext(ctx, entered))
 }
 
 func (r Record) contentDigest() string {

@@ -35,6 +35,7 @@ type Record struct {
 	// has derived from the message, or a digest of the message's content.
 	distinction string
 	split       bool // see [Record.AsSplit]
+	splitting   bool // see [Record.AssumeSplitting]
 }
 
 // Enter returns the record of a delivery before the application's middlewares run.
@@ -109,7 +110,7 @@ func (r Record) Confirmed(probe Probe) Record {
 		known = seen
 	}
 	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
-	if known == nil && (ownID || id == r.Details.InnerID && r.Details.KeyConfirmed) && !r.resolver.IsSplitting(key.Consumer) {
+	if known == nil && (ownID || id == r.Details.InnerID && r.Details.KeyConfirmed) && !r.isSplitting() {
 		return r.withParts(key, nil)
 	}
 	if len(known) < 2 && ValidID(id) {
@@ -134,6 +135,10 @@ func (r Record) Confirmed(probe Probe) Record {
 // withParts applies a key of the inbox stage. parts is nil if key belongs to the whole message.
 func (r Record) withParts(key inbox.Key, parts []string) Record {
 	id, details := key.MessageID, &r.Details
+	if details.FromAccepted { // the row keeps the identity that Accept gave the message
+		details.Parts = cmp.Or(encodeParts(parts...), details.Parts)
+		return r
+	}
 	r.Key.Tenant, r.Key.IdempotencyKey, r.distinction = key.Tenant, key.IdempotencyKey, ""
 	details.KeyConfirmed, details.KeyFromMessage, details.InnerID, details.Parts = true, false, "", encodeParts(parts...)
 	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {

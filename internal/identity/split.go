@@ -46,6 +46,11 @@ func (v *Resolver) IsSplitting(consumer string) bool { return v.changes.of(consu
 // SetSplitting records that a middleware of the consumer has given a message's own ID to a part.
 func (v *Resolver) SetSplitting(consumer string) { v.changes.of(consumer).splitting.Store(true) }
 
+// AssumeSplitting treats this message as if its consumer were marked as splitting.
+func (r *Record) AssumeSplitting() { r.splitting = true }
+
+func (r Record) isSplitting() bool { return r.splitting || r.resolver.IsSplitting(r.Key.Consumer) }
+
 // PartsOf returns the IDs in [rowformat.Origin.Parts].
 func PartsOf(origin rowformat.Origin) []string {
 	parts, _ := url.ParseQuery(origin.Parts) // malformed entries are left out
@@ -56,6 +61,19 @@ func encodeParts(ids ...string) string { return url.Values{"id": ids}.Encode() }
 
 // Parts returns the IDs of the message's known parts.
 func (r Record) Parts() []string { return PartsOf(r.Details.Origin) }
+
+// PartKeys returns the keys of the message's known parts. The idempotency key is known for at most one
+// part, and can be an estimate.
+func (r Record) PartKeys() (keys []inbox.Key) {
+	for _, id := range r.Parts() {
+		key := inbox.Key{Consumer: r.Key.Consumer, MessageID: id}
+		if id == OfRow(r.Key.MessageID, r.Details.Origin) {
+			key.Tenant, key.IdempotencyKey = r.Key.Tenant, r.Key.IdempotencyKey
+		}
+		keys = append(keys, key)
+	}
+	return keys
+}
 
 // MayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a part.
 func (r Record) MayBeSplit() bool {
@@ -72,7 +90,7 @@ func (r Record) AsSplit() Record {
 // unverified returns the record of a message that has not reached the inbox stage.
 func (r Record) unverified() Record {
 	id := OfRow(r.Key.MessageID, r.Details.Origin)
-	if r.Details.Parts == "" && ValidID(id) && r.resolver.IsSplitting(r.Key.Consumer) {
+	if r.Details.Parts == "" && ValidID(id) && r.isSplitting() {
 		r.Details.Parts, r.Details.KeyConfirmed, r.distinction = encodeParts(id), false, r.contentDigest()
 	}
 	return r
@@ -91,18 +109,20 @@ func (r Record) Remainder() (remainder Record, ok bool) {
 		parts = seen
 	}
 	if !slices.Contains(parts, id) {
-		if !r.resolver.IsSplitting(r.Key.Consumer) {
+		if !r.isSplitting() {
 			return r, false
 		}
 		parts = append(parts, id)
 	}
+	r.Key.Claim, details.OrderingKey = nil, d.Stored.OrderingKey
 	if hasFixedKey(d.Stored) {
-		details.Origin = rowformat.Origin{Broker: true, Undecorated: true, FromAccepted: true}
+		// TransportID, InnerID and the digest make release f43aed7 skip the first part, whatever MessageID returns.
+		details.Origin = rowformat.Origin{Broker: true, Undecorated: true, FromAccepted: true, TransportID: true, InnerID: id, Parts: encodeParts(parts...)}
+		return r.qualified(id), true
 	}
 	if details.InnerID = ""; details.DeliveredID != "" {
 		details.InnerID = id
 	}
-	r.Key.Claim, details.OrderingKey = nil, d.Stored.OrderingKey
-	details.Parts, details.KeyConfirmed, details.Uncounted = encodeParts(parts...), false, true
+	details.Parts, details.KeyConfirmed = encodeParts(parts...), false
 	return r.qualified(r.contentDigest()), true
 }

@@ -29,6 +29,7 @@ var RiskEvents = []string{
 	"message_id_reused",
 	"message_republished",
 	"middleware_changes_message_id",
+	"middleware_failed_after_commit",
 	"middleware_misses_output",
 	"nats_jetstream_disabled",
 	"nats_manual_ack_missing",

@@ -40,7 +40,8 @@ func Consumer(queue string) string { return strings.TrimSuffix(queue, RetrySuffi
 const RenameMarker = "(since then the consumer has this name)"
 
 // SplitMarker is the message ID of the inbox row that records that a consumer's middleware has given a
-// message's own ID to one of its parts. Like a [RenameMarker], the row is never purged.
+// message's own ID to one of its parts. Like a [RenameMarker], the row is never purged. It belongs to the
+// [DeadHookConsumer], so that it does not count as a message under a consumer's former name.
 const SplitMarker = "(the consumer splits messages)"
 
 // OriginalMark is the start of [OriginalSuffix]. When a dead message is edited, its previous

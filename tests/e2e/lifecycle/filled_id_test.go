@@ -37,11 +37,19 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 					require.NoError(t, db.clear())
 				}
 				m := newFillMachine(db, counts)
-				m.split, m.hasUUID, m.mode = oneIn(t, 2), oneIn(t, 2), pick(t, "", "shared", "leased")
+				m.split, m.hasUUID, m.mode = oneIn(t, 2), oneIn(t, 2), pick(t, "", "shared", "leased", "batch")
 				if oneIn(t, 2) {
 					m.split, m.hasUUID, m.keepsID = true, true, true
 				}
-				t.Logf("split: %v, delivered with a UUID: %v, keeps it: %v, mode: %q", m.split, m.hasUUID, m.keepsID, m.mode)
+				tries, countsFirst, keyed := 1+index(t, 2), (m.mode == "" || m.mode == "leased") && oneIn(t, 2), oneIn(t, 3)
+				m.configure = func(cfg *router.Config, sub *router.SubscriberConfig) {
+					cfg.Retry.Tries, cfg.Retry.Interval, cfg.Retry.CountBeforeStart = tries, time.Microsecond, countsFirst
+					if keyed {
+						sub.OrderingKey = func(*message.Message) string { return "key" }
+					}
+				}
+				t.Logf("split: %v, delivered with a UUID: %v, keeps it: %v", m.split, m.hasUUID, m.keepsID)
+				t.Logf("mode: %q, tries: %d, CountBeforeStart: %v, ordering key: %v", m.mode, tries, countsFirst, keyed)
 				defer func() { require.NoError(t, m.sys.stop()) }()
 				m.restart(t, oneIn(t, 3))
 				for range 4 + index(t, 12) {
@@ -68,11 +76,12 @@ type fillMachine struct {
 	sys       *system
 	source    *broker
 	counts    coverage
-	split     bool                          // the middleware passes on two parts
-	hasUUID   bool                          // the broker's messages have a UUID, which the middleware replaces
-	keepsID   bool                          // the first part has the delivered UUID
-	mode      string                        // "shared", "leased" or ""
-	messageID func(*message.Message) string // may be nil
+	split     bool                                           // the middleware passes on two parts
+	hasUUID   bool                                           // the broker's messages have a UUID, which the middleware replaces
+	keepsID   bool                                           // the first part has the delivered UUID
+	mode      string                                         // "shared", "leased", "batch" or ""
+	configure func(*router.Config, *router.SubscriberConfig) // may be nil
+	logger    watermill.LoggerAdapter
 	strict    bool
 	delivered map[string]bool
 	dead      []deadEvent // from the last check
@@ -90,7 +99,7 @@ type deadEvent struct {
 }
 
 func newFillMachine(db *database, counts coverage) *fillMachine {
-	return &fillMachine{sys: newSystem(&config{}, db), counts: counts, delivered: map[string]bool{}}
+	return &fillMachine{sys: newSystem(&config{}, db), counts: counts, logger: watermill.NopLogger{}, delivered: map[string]bool{}}
 }
 
 // lastEffect returns the write that completes an event.
@@ -132,32 +141,43 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 	t.Logf("restart, Strict: %v", strict)
 	require.NoError(t, m.sys.stop())
 	m.source, m.strict = newBroker(), strict
-	r, err := router.New(router.Config{
+	cfg, sub := router.Config{
 		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Strict: strict, AcceptWarnings: []string{"database_can_lose_messages"},
 		Retry:  router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
 		OnDead: func(ctx context.Context, dead inbox.Dead) error { return m.commit(ctx, "hook "+string(dead.Payload)) },
-	}, watermill.NopLogger{})
-	require.NoError(t, err)
-	r.AddMiddleware(m.middleware)
-	cfg := router.SubscriberConfig{Ordered: router.Off, MessageID: m.messageID}
+	}, router.SubscriberConfig{Ordered: router.Off}
 	switch m.mode {
 	case "shared":
-		cfg.Batch = 4
+		sub.Batch = 4
 	case "leased":
-		cfg.Mode = router.Leased
+		sub.Mode = router.Leased
 	}
-	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, cfg), func(msg *message.Message) error {
-		if err := cmp.Or(m.fail("handler"), m.fail("part "+msg.UUID)); err != nil {
-			return err
-		}
-		if m.mode == "leased" {
-			m.record("effect " + msg.UUID)
-			return nil
-		}
-		return m.commit(msg.Context(), "effect "+msg.UUID)
-	})
+	if m.configure != nil {
+		m.configure(&cfg, &sub)
+	}
+	r, err := router.New(cfg, m.logger)
+	require.NoError(t, err)
+	r.AddMiddleware(m.middleware)
+	if source := router.Configure(m.source, sub); m.mode == "batch" {
+		r.AddBatchHandler("billing", "orders", source, router.BatchConfig{MaxMessages: 1}, func(ctx context.Context, batch []*message.Message) ([]*message.Message, error) {
+			return nil, m.handle(ctx, batch[0])
+		})
+	} else {
+		r.AddConsumerHandler("billing", "orders", source, func(msg *message.Message) error { return m.handle(msg.Context(), msg) })
+	}
 	require.NoError(t, m.sys.launch(r.Run, r.Running()))
+}
+
+func (m *fillMachine) handle(ctx context.Context, msg *message.Message) error {
+	if err := cmp.Or(m.fail("handler"), m.fail("part "+msg.UUID)); err != nil {
+		return err
+	}
+	if m.mode == "leased" {
+		m.record("effect " + msg.UUID)
+		return nil
+	}
+	return m.commit(ctx, "effect "+msg.UUID)
 }
 
 func (m *fillMachine) fail(where string) error {
@@ -201,9 +221,9 @@ func (m *fillMachine) step(t *rapid.T) {
 	event := pick(t, "a", "a", "b", unsplit)
 	failures := []string{"", "", "handler", "part " + event + "-2", "end"}
 	m.mu.Lock()
-	// Until the middleware has split a message, a failure after the delivered ID is outside the
-	// contract; see TestA4_FailureAfterAWholeMessageIsAcked.
-	if !m.keepsID || m.hasSplit {
+	// Without Strict, the contract does not cover a failure after the delivered ID until the middleware
+	// has split a message; see TestA4_FailureAfterAWholeMessageIsAcked.
+	if !m.keepsID || m.hasSplit || m.strict {
 		failures = append(failures, "after", "after", "after, then middleware")
 	}
 	m.mu.Unlock()
@@ -228,7 +248,7 @@ func (m *fillMachine) accept(t fillT, event, failing string) {
 	m.prepare(event, failing)
 	m.delivered[event] = true
 	msg := message.NewMessage("delivered-"+event, []byte(event))
-	_, err := m.sys.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: msg}})
+	_, err := m.sys.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Tenant: "acme", Message: msg}})
 	require.NoError(t, err)
 }
 

@@ -1,16 +1,22 @@
 package lifecycle_test
 
 import (
+	"maps"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 // withSplitter runs a scenario for a middleware whose first part keeps the delivered ID.
@@ -47,8 +53,13 @@ func requireSignal(t *testing.T, signal <-chan struct{}) {
 // this message, so it can keep the other only if the consumer has split a message before.
 func TestA4_FailureAfterAWholeMessageIsAcked(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		logger := watermill.NewCaptureLogger()
+		m.logger = logger
 		m.restart(t, false)
 		m.deliver(t, unsplit, "after")
+		require.True(t, slices.ContainsFunc(logger.Captured()[watermill.ErrorLogLevel], func(line watermill.CapturedMessage) bool {
+			return line.Fields["event"] == "middleware_failed_after_commit"
+		}))
 		m.deliver(t, unsplit, "middleware")
 		m.check(t)
 		require.Empty(t, m.dead)
@@ -56,11 +67,114 @@ func TestA4_FailureAfterAWholeMessageIsAcked(t *testing.T) {
 	})
 }
 
-func TestA3_SplittingIsKnownAfterARestartAPurgeAndAnErasure(t *testing.T) {
+func TestA27_StrictKeepsTheFirstSplitMessage(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.restart(t, true)
+		m.deliver(t, "a", "after")
+		m.accept(t, "b", "after")
+		m.check(t)
+		require.Len(t, m.dead, 2)
+		m.restart(t, false)
+		for _, dead := range m.dead {
+			m.replay(t, dead, "")
+		}
+		m.check(t)
+		require.ElementsMatch(t, []string{"effect delivered-a", "effect a-2", "effect delivered-b", "effect b-2"}, m.commits)
+	})
+}
+
+func TestB6_ProbeFindsThePartsOfTheFirstSplitMessage(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		var runs atomic.Int32
+		m.reached = func(where string) {
+			if where == "middleware" && runs.Add(1) == 2 {
+				m.prepare("a", "")
+			}
+		}
+		m.restart(t, false)
+		m.deliver(t, "a", "after")
+		m.check(t)
+	})
+}
+
+func TestB6_SplittingIsKnownAfterARename(t *testing.T) {
+	m := newFillMachine(openDatabase(t, "sqlite"), coverage{})
+	m.split, m.hasUUID, m.keepsID = true, true, true
+	defer func() { require.NoError(t, m.sys.stop()) }()
+	m.restart(t, false)
+	m.deliver(t, "a", "")
+	m.configure = func(cfg *router.Config, _ *router.SubscriberConfig) { cfg.Service = "shop" }
+	m.restart(t, false)
+	m.deliver(t, "b", "after")
+	m.check(t)
+	require.Len(t, m.dead, 1)
+}
+
+func TestB14_NoHookRunsForADuplicateKeyOfASplittingConsumer(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.configure = func(_ *router.Config, sub *router.SubscriberConfig) {
+			sub.IdempotencyKey = func(msg *message.Message) (tenant, key string) {
+				if string(msg.Payload) == unsplit {
+					key = "order-1"
+				}
+				return "acme", key
+			}
+		}
+		m.restart(t, false)
+		m.deliver(t, "a", "")
+		m.deliver(t, unsplit, "")
+		m.prepare(unsplit, "after")
+		require.NoError(t, m.source.deliver(message.NewMessage("resent", []byte(unsplit)), false))
+		m.check(t)
+	})
+}
+
+func TestF5_RemainderKeepsItsTenant(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.restart(t, false)
+		m.accept(t, "a", "part a-2")
+		m.check(t)
+		m.replay(t, m.dead[0], "part a-2")
+		m.check(t)
+		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
+		require.NoError(t, err)
+		clear(m.delivered) // an erased event is not lost
+		m.check(t)
+		require.Empty(t, m.dead)
+	})
+}
+
+func TestF5_ErasedMessageOfASplittingConsumerIsNotStoredAgain(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
 		m.restart(t, false)
 		m.deliver(t, "a", "")
-		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{Consumer: "billing", MessageID: "(the consumer splits messages)"})
+		m.deliver(t, unsplit, "handler")
+		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: "delivered-" + unsplit})
+		require.NoError(t, err)
+		m.deliver(t, unsplit, "middleware")
+		clear(m.delivered) // an erased event is not lost
+		m.check(t)
+		require.Empty(t, m.dead)
+	})
+}
+
+func TestB6_RemainderGoesToTheDeadLetterTopicOnce(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.configure = func(cfg *router.Config, _ *router.SubscriberConfig) {
+			cfg.OnDead, cfg.DeadLetter = nil, router.DeadLetter{Topic: "dead", Publisher: m.sys.deadLetters}
+		}
+		m.restart(t, false)
+		m.accept(t, "a", "part a-2")
+		m.check(t)
+		require.Equal(t, []int{1}, slices.Collect(maps.Values(m.sys.deadLetters.counts())))
+	})
+}
+
+func TestB6_SplittingIsKnownAfterARestartAPurgeAndAnErasure(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.restart(t, false)
+		m.deliver(t, "a", "")
+		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: rowformat.SplitMarker})
 		require.NoError(t, err)
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
 			_, err := m.sys.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: time.Hour}, 100)
@@ -92,7 +206,9 @@ func TestB6_LaterPartOfAStoredMessageBecomesDead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withSplitter(t, func(t *testing.T, m *fillMachine) {
 				// An accepted message is deduplicated under its UUID, whatever this function returns.
-				m.messageID = func(msg *message.Message) string { return "custom-" + msg.UUID }
+				m.configure = func(_ *router.Config, sub *router.SubscriberConfig) {
+					sub.MessageID = func(msg *message.Message) string { return "custom-" + msg.UUID }
+				}
 				m.restart(t, false)
 				store(t, m)
 				m.check(t)
