@@ -47,7 +47,7 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	return kept, nil
 }
 
-// markRename inserts the rename marker and copies the former name's split marker and pause, unless the marker exists.
+// markRename inserts the rename marker and copies the former name's split mark and pause, unless the marker exists.
 func (s *Store) markRename(ctx context.Context, consumer, former string) error {
 	if state, err := s.inboxState(ctx, consumer, rowformat.RenameMarker); err != nil || state != "" {
 		return err

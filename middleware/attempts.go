@@ -143,7 +143,8 @@ type attemptsStage struct {
 	moveCopy              identity.CopyMover  // also nil for the memory store
 	parts                 identity.PartStore  // nil for a custom store
 	markReads, markWrites throttle
-	markMu                sync.Mutex // see refreshMark
+	// unconfirmed has the processed messages that Config.Strict keeps, because they may have further parts.
+	unconfirmed failureCounts
 	// reusedIDs has the consumers for which payloads has found a reused ID.
 	reusedIDs     sync.Map
 	ambiguousIDs  sync.Map // see warnOfAmbiguousID

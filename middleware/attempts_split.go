@@ -26,15 +26,26 @@ const (
 )
 
 // throttle limits an action per consumer. The zero value is ready to use.
-type throttle struct{ last sync.Map }
+type throttle struct{ consumers sync.Map }
 
-// allow reports whether interval has passed since it last returned true for the consumer.
-func (t *throttle) allow(consumer string, interval time.Duration) bool {
-	if last, ok := t.last.Load(consumer); ok && time.Since(last.(time.Time)) < interval {
-		return false
+type throttled struct {
+	sync.Mutex
+	last time.Time
+}
+
+// do calls action, unless the consumer's previous action ended less than interval ago. It waits for a running action.
+func (t *throttle) do(consumer string, interval time.Duration, action func()) {
+	entry, ok := t.consumers.Load(consumer)
+	if !ok {
+		entry, _ = t.consumers.LoadOrStore(consumer, new(throttled))
 	}
-	t.last.Store(consumer, time.Now())
-	return true
+	state := entry.(*throttled)
+	state.Lock()
+	defer state.Unlock()
+	if state.last.IsZero() || time.Since(state.last) >= interval {
+		action()
+		state.last = time.Now()
+	}
 }
 
 // observeSplit marks the consumer as splitting, if d has given the message's own ID to a part.
@@ -43,12 +54,14 @@ func (e *executor) observeSplit(d *delivery.Delivery) {
 		return
 	}
 	key := e.record.Key
-	if e.ids.SetSplitting(key.Consumer); e.parts == nil || !e.markWrites.allow(key.Consumer, markInterval) {
+	if e.ids.SetSplitting(key.Consumer); e.parts == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(e.ctx)), markTimeout)
-	defer cancel()
-	e.logUncounted(e.parts.MarkSplitting(ctx, key.Consumer), "mark split", key)
+	e.markWrites.do(key.Consumer, markInterval, func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(e.ctx)), markTimeout)
+		defer cancel()
+		e.logUncounted(e.parts.MarkSplitting(ctx, key.Consumer), "mark split", key)
+	})
 }
 
 // loadMark finds out whether another process has marked the consumer as splitting.
@@ -66,14 +79,11 @@ func (e *executor) loadMark(timeout time.Duration) error {
 	return err
 }
 
-// refreshMark calls loadMark for a message that is not about to be acked as a duplicate, unless this process
-// has done so recently. Concurrent deliveries wait for the result.
+// refreshMark calls loadMark unless this process has done so recently.
 func (e *executor) refreshMark() {
-	e.markMu.Lock()
-	defer e.markMu.Unlock()
-	if e.markReads.allow(e.record.Key.Consumer, markMaxAge) {
+	e.markReads.do(e.record.Key.Consumer, markMaxAge, func() {
 		_ = e.loadMark(markTimeout) // the delivery's next statement reports an unavailable database
-	}
+	})
 }
 
 // checkForParts runs after a failure, and finds out whether a processed ID makes the message a duplicate.
@@ -81,6 +91,9 @@ func (e *executor) checkForParts(cause error) error {
 	d, key := e.record.Delivery, e.record.Key
 	switch {
 	case inbox.Transient(cause) && !errors.Is(cause, errNacked):
+		if d.Stored != nil && d.PassedInside() { // a broker would redeliver the message too
+			e.record.AssumeSplitting()
+		}
 		return nil
 	case d.FailedInside():
 		e.refreshMark()
@@ -90,15 +103,30 @@ func (e *executor) checkForParts(cause error) error {
 		e.logUncounted(err, "count", key)
 		return err
 	}
-	if last, _ := d.Confirmed(); !d.PassedInside() || last.MessageID != key.MessageID || e.ids.IsSplitting(key.Consumer) {
-		return nil
-	}
-	if e.probeFailed() == nil && !e.ids.IsSplitting(key.Consumer) { // a probe marks the consumer if it finds parts
+	if !e.ids.IsSplitting(key.Consumer) && e.failedAfterCommit() {
 		if identity.LogFailedAfterCommit.Log(e.cfg.Logger, fields(key)); identity.LogFailedAfterCommit.Rejected(e.cfg.Logger) {
-			e.record.AssumeSplitting()
+			e.unconfirmed.set(key, 1) // a redelivery can fail before it reaches the handler
 		}
 	}
+	if e.unconfirmed.get(key) > 0 {
+		e.record.AssumeSplitting()
+	}
 	return nil
+}
+
+// failedAfterCommit reports whether a middleware has failed after the message was processed or skipped under its own ID.
+func (e *executor) failedAfterCommit() bool {
+	d := e.record.Delivery
+	key, _ := d.Confirmed()
+	if !d.PassedInside() || key.MessageID != e.record.Key.MessageID {
+		return false
+	}
+	if state, _ := e.ownState(); state != "" {
+		return state == inbox.StateHandled
+	}
+	ctx, cancel := e.storeContext(e.record)
+	defer cancel()
+	return e.lookUp(ctx, key) // a joined transaction has not committed
 }
 
 // ownState returns StateHandled or StateCanceled if the ID with which the message was delivered has that
@@ -136,5 +164,10 @@ func (e *executor) isCanceled(r identity.Record) bool {
 // arePartsProcessed reports whether r has known parts, and all of them are processed or duplicates.
 func (e *executor) arePartsProcessed(ctx context.Context, r identity.Record) bool {
 	keys := r.PartKeys()
-	return len(keys) > 0 && !slices.ContainsFunc(keys, func(key inbox.Key) bool { return !e.lookUp(ctx, key) })
+	return len(keys) > 0 && !slices.ContainsFunc(keys, func(key inbox.Key) bool {
+		if key.MessageID == r.Key.MessageID {
+			key.Claim = r.Key.Claim
+		}
+		return !e.lookUp(ctx, key)
+	})
 }

@@ -16,7 +16,7 @@ type Probe struct {
 	Identify func(*message.Message)
 	// Err is returned to the application's middlewares after Identify.
 	Err error
-	// Passed is set if the application's middlewares have returned without an error.
+	// Passed is set if the application's middlewares have returned without an error or a nack.
 	Passed bool
 }
 

@@ -14,12 +14,12 @@ var LogIDChanged = logline.Risk{
 
 // LogFailedAfterCommit is logged for each such delivery, unless the consumer is known to split messages.
 //
-// Strict: The message is retried, and then becomes a dead letter without the dead hook.
+// Strict: The message is retried, even if it is a duplicate. It then becomes a dead letter without the dead hook.
 var LogFailedAfterCommit = logline.Risk{
 	Event:   "middleware_failed_after_commit",
-	Message: "WARNING: a middleware failed after the message was processed",
+	Message: "WARNING: a middleware failed after the commit",
 	Detail:  "The handler's writes are committed, so the delivery is acked as a duplicate unless Config.Strict is set. The middleware's remaining work is then lost, including any further parts of a split message.",
-	Remedy:  "Move that work into the handler. If the middleware splits messages, derive every part's ID from the delivered ID, such as ID/1.",
+	Remedy:  "Move that work into the handler, or add this event to Config.AcceptWarnings if the work is optional. If the middleware splits messages, derive every part's ID from the delivered ID, such as ID/1.",
 }
 
 // LogIDAmbiguous is logged once per consumer.

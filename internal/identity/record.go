@@ -238,7 +238,7 @@ func (r Record) ForDeadHook() Record {
 		details.FormerID = row
 	case details.InnerID == row: // release f43aed7 stored every changed ID with a digest
 		details.FormerID = qualify(delivered, row)
-	case ownPart >= 0: // the message's other rows have that ID in common
+	case ownPart >= 0 && parts[ownPart] != row: // the message's other rows have that ID in common
 		details.FormerID = parts[ownPart]
 	}
 	return r

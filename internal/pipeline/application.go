@@ -37,7 +37,11 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerFunc) {
 	defer func() { _ = recover() }() // the delivery from the inbox reports the panic
 	_, err := next(msg)
-	probe.Passed = err == nil
+	select {
+	case <-msg.Nacked():
+	default:
+		probe.Passed = err == nil
+	}
 }
 
 // blameMiddlewares makes an error of the application's middlewares count as an attempt.

@@ -28,6 +28,7 @@ import (
 //   - Every delivery is acked, so it cannot block a partition.
 //   - Every event is dead or has all its effects, and no effect is repeated.
 //   - The dead hook commits at most once for an event that has an ID, and never after its last effect.
+//   - The dead hook has committed for every dead event without an effect.
 func TestB16_FilledInIDsMatchModel(t *testing.T) {
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
@@ -87,7 +88,7 @@ type fillMachine struct {
 	dead      []deadEvent // from the last check
 
 	mu       sync.Mutex
-	failing  string             // "middleware", "handler", "part UUID", "after" (the first part), "after, then middleware", "end" or ""
+	failing  string             // "middleware", "handler", "part UUID", "after" (the first part), "after, then middleware", "end", "nack", "shutdown" or ""
 	commits  []string           // "effect PART" or "hook EVENT"
 	hasSplit bool               // the middleware has passed on a second part
 	reached  func(where string) // if set, it runs at each point that can fail
@@ -123,6 +124,15 @@ func (m *fillMachine) middleware(next message.HandlerFunc) message.HandlerFunc {
 		}
 		if _, err := next(msg); err != nil {
 			return nil, err
+		}
+		if m.isFailing("nack") {
+			msg.Nack()
+			return nil, nil
+		}
+		if m.isFailing("shutdown") {
+			_ = m.fail("after")
+			<-msg.Context().Done()
+			return nil, msg.Context().Err()
 		}
 		if err := m.fail("after"); err != nil || !m.split || string(msg.Payload) == unsplit {
 			return nil, err
@@ -199,6 +209,12 @@ func (m *fillMachine) fail(where string) error {
 	return nil
 }
 
+func (m *fillMachine) isFailing(where string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.failing == where
+}
+
 func (m *fillMachine) commit(ctx context.Context, write string) error {
 	return uow.AfterCommit(ctx, func() { m.record(write) })
 }
@@ -257,7 +273,7 @@ func (m *fillMachine) deliver(t fillT, event, failing string) {
 	if m.counts["deliver"]++; m.prepare(event, failing) && m.strict {
 		m.counts["duplicate under Strict"]++
 	}
-	if m.keepsID && failing == "after" {
+	if m.keepsID && strings.HasPrefix(failing, "after") {
 		m.counts["failure after the delivered ID"]++
 	}
 	m.delivered[event] = true
@@ -278,6 +294,7 @@ func (m *fillMachine) replay(t fillT, dead deadEvent, failing string) {
 }
 
 // settle waits until no stored message is due or running, and every delivered event is processed or dead.
+// A hook is recorded shortly after its commit, so settle also waits for the required hooks.
 func (m *fillMachine) settle(t fillT) {
 	ctx := t.Context()
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
@@ -297,6 +314,15 @@ func (m *fillMachine) settle(t fillT) {
 		for event := range m.delivered {
 			dead := slices.ContainsFunc(m.dead, func(d deadEvent) bool { return d.event == event })
 			require.True(t, dead || slices.Contains(m.commits, m.lastEffect(event)), "event %s is lost", event)
+		}
+		for _, dead := range m.dead {
+			first := "effect " + dead.event
+			if m.keepsID {
+				first = "effect delivered-" + dead.event
+			}
+			if !slices.Contains(m.commits, first) {
+				require.Contains(t, m.commits, "hook "+dead.event, "a dead event without an effect has no compensation")
+			}
 		}
 	}, *timeout, time.Millisecond)
 }

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -83,18 +82,57 @@ func TestA27_StrictKeepsTheFirstSplitMessage(t *testing.T) {
 	})
 }
 
-func TestB6_ProbeFindsThePartsOfTheFirstSplitMessage(t *testing.T) {
+func TestA27_StrictKeepsAFirstSplitMessageThatStaysInTheBroker(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
-		var runs atomic.Int32
-		m.reached = func(where string) {
-			if where == "middleware" && runs.Add(1) == 2 {
-				m.prepare("a", "")
-			}
+		m.configure = func(cfg *router.Config, sub *router.SubscriberConfig) {
+			cfg.Retry.Pauses, sub.Ordered = []time.Duration{}, router.On
 		}
-		m.restart(t, false)
-		m.deliver(t, "a", "after")
+		m.restart(t, true)
+		m.deliver(t, "a", "after, then middleware")
 		m.check(t)
 	})
+}
+
+func TestB6_NackBetweenPartsKeepsTheMessage(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.restart(t, false)
+		m.deliver(t, "a", "")
+		m.deliver(t, "b", "nack")
+		m.prepare("b", "")
+		m.check(t)
+		require.Empty(t, m.dead)
+	})
+}
+
+func TestA20_ShutdownBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.configure = func(cfg *router.Config, _ *router.SubscriberConfig) { cfg.CloseTimeout = time.Millisecond }
+		m.restart(t, false)
+		arrived, resume := m.stopAt("after")
+		resume()
+		m.accept(t, "a", "shutdown")
+		requireSignal(t, arrived)
+		_ = m.sys.stop() // reports the timeout
+		m.prepare("a", "")
+		m.configure = nil
+		m.restart(t, false)
+		m.check(t)
+		require.Empty(t, m.dead)
+	})
+}
+
+func TestB14_HookRunsForAnAcceptedMessageOfASplittingConsumer(t *testing.T) {
+	for _, failing := range []string{"middleware", "part delivered-b"} {
+		t.Run(failing, func(t *testing.T) {
+			withSplitter(t, func(t *testing.T, m *fillMachine) {
+				m.restart(t, false)
+				m.deliver(t, "a", "")
+				m.accept(t, "b", failing)
+				m.check(t)
+				require.Contains(t, m.commits, "hook b")
+			})
+		})
+	}
 }
 
 func TestB6_SplittingIsKnownAfterARename(t *testing.T) {
