@@ -41,8 +41,8 @@ type Dialect struct {
 	//
 	//   - retry.sql: the retry queue
 	//   - lifecycle.sql: state changes that keep the row of a failed message; requires retry.sql
-	//   - consumer.sql: renamed consumers
-	//   - find.sql: looking up the state of a message
+	//   - consumer.sql: renamed consumers, and the mark of a consumer that splits messages
+	//   - find.sql: looking up the state of a message, also to keep the later parts of a split message
 	//   - state.sql: recognizing blocked messages, and listing inbox messages in any state
 	//   - failures.sql: grouping similar failures
 	//   - edit.sql: editing dead messages before a replay or requeue

@@ -19,10 +19,10 @@ import (
 const (
 	// markTimeout is short, because a joined transaction can hold the pool's only connection.
 	markTimeout = time.Second
-	// markInterval is the time between the writes of a consumer's mark. Any of them may fail.
-	markInterval = time.Minute
-	// markMaxAge is how long the absence of a mark is cached.
-	markMaxAge = 5 * time.Second
+	// markRetry is the time until a missing mark is read again, or a failed write is repeated.
+	markRetry = 5 * time.Second
+	// markRenewal is the time until a mark is written again. An erasure by release f43aed7 can delete it.
+	markRenewal = time.Hour
 )
 
 // throttle limits an action per consumer. The zero value is ready to use.
@@ -30,11 +30,12 @@ type throttle struct{ consumers sync.Map }
 
 type throttled struct {
 	sync.Mutex
-	last time.Time
+	next time.Time
 }
 
-// do calls action, unless the consumer's previous action ended less than interval ago. It waits for a running action.
-func (t *throttle) do(consumer string, interval time.Duration, action func()) {
+// do calls action, unless the delay that the consumer's previous action returned is still running. It waits
+// for a running action.
+func (t *throttle) do(consumer string, action func() (delay time.Duration)) {
 	entry, ok := t.consumers.Load(consumer)
 	if !ok {
 		entry, _ = t.consumers.LoadOrStore(consumer, new(throttled))
@@ -42,9 +43,9 @@ func (t *throttle) do(consumer string, interval time.Duration, action func()) {
 	state := entry.(*throttled)
 	state.Lock()
 	defer state.Unlock()
-	if state.last.IsZero() || time.Since(state.last) >= interval {
-		action()
-		state.last = time.Now()
+	if !time.Now().Before(state.next) {
+		delay := action()
+		state.next = time.Now().Add(delay)
 	}
 }
 
@@ -57,10 +58,14 @@ func (e *executor) observeSplit(d *delivery.Delivery) {
 	if e.ids.SetSplitting(key.Consumer); e.parts == nil {
 		return
 	}
-	e.markWrites.do(key.Consumer, markInterval, func() {
+	e.markWrites.do(key.Consumer, func() time.Duration {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(e.ctx)), markTimeout)
 		defer cancel()
-		e.logUncounted(e.parts.MarkSplitting(ctx, key.Consumer), "mark split", key)
+		if err := e.parts.MarkSplitting(ctx, key.Consumer); err != nil {
+			e.logUncounted(err, "mark split", key)
+			return markRetry
+		}
+		return markRenewal
 	})
 }
 
@@ -81,29 +86,37 @@ func (e *executor) loadMark(timeout time.Duration) error {
 
 // refreshMark calls loadMark unless this process has done so recently.
 func (e *executor) refreshMark() {
-	e.markReads.do(e.record.Key.Consumer, markMaxAge, func() {
+	e.markReads.do(e.record.Key.Consumer, func() time.Duration {
 		_ = e.loadMark(markTimeout) // the delivery's next statement reports an unavailable database
+		return markRetry
 	})
 }
 
 // checkForParts runs after a failure, and finds out whether a processed ID makes the message a duplicate.
 func (e *executor) checkForParts(cause error) error {
-	d, key := e.record.Delivery, e.record.Key
-	switch {
+	// The row of an accepted message is finished, so a nack would not repeat the delivery.
+	d := e.record.Delivery
+	switch finished := e.record.Key.Claim != nil && d.PassedInside(); {
+	case finished:
+		return e.untilAvailable(e.checkMiddlewareFailure)
 	case inbox.Transient(cause) && !errors.Is(cause, errNacked):
-		if d.Stored != nil && d.PassedInside() { // a broker would redeliver the message too
-			e.record.AssumeSplitting()
-		}
 		return nil
 	case d.FailedInside():
 		e.refreshMark()
 		return nil
 	}
-	if err := e.loadMark(countTimeout); err != nil {
-		e.logUncounted(err, "count", key)
+	err := e.checkMiddlewareFailure()
+	e.logUncounted(err, "count", e.record.Key)
+	return err
+}
+
+func (e *executor) checkMiddlewareFailure() error {
+	key := e.record.Key
+	if err := e.loadMark(countTimeout); err != nil || e.ids.IsSplitting(key.Consumer) {
 		return err
 	}
-	if !e.ids.IsSplitting(key.Consumer) && e.failedAfterCommit() {
+	committed, err := e.failedAfterCommit()
+	if committed {
 		if identity.LogFailedAfterCommit.Log(e.cfg.Logger, fields(key)); identity.LogFailedAfterCommit.Rejected(e.cfg.Logger) {
 			e.unconfirmed.set(key, 1) // a redelivery can fail before it reaches the handler
 		}
@@ -111,22 +124,22 @@ func (e *executor) checkForParts(cause error) error {
 	if e.unconfirmed.get(key) > 0 {
 		e.record.AssumeSplitting()
 	}
-	return nil
+	return err
 }
 
 // failedAfterCommit reports whether a middleware has failed after the message was processed or skipped under its own ID.
-func (e *executor) failedAfterCommit() bool {
+func (e *executor) failedAfterCommit() (bool, error) {
 	d := e.record.Delivery
 	key, _ := d.Confirmed()
 	if !d.PassedInside() || key.MessageID != e.record.Key.MessageID {
-		return false
+		return false, nil
 	}
-	if state, _ := e.ownState(); state != "" {
-		return state == inbox.StateHandled
+	if state, err := e.ownState(); err != nil || state != "" {
+		return state == inbox.StateHandled, err
 	}
 	ctx, cancel := e.storeContext(e.record)
 	defer cancel()
-	return e.lookUp(ctx, key) // a joined transaction has not committed
+	return e.lookUp(ctx, key), nil // a joined transaction has not committed
 }
 
 // ownState returns StateHandled or StateCanceled if the ID with which the message was delivered has that

@@ -118,11 +118,12 @@ func (r Record) Remainder() (remainder Record, ok bool) {
 	if hasFixedKey(d.Stored) {
 		// TransportID, InnerID and the digest make release f43aed7 skip the first part, whatever MessageID returns.
 		details.Origin = rowformat.Origin{Broker: true, Undecorated: true, FromAccepted: true, TransportID: true, InnerID: id, Parts: encodeParts(parts...)}
+		details.Probed = true
 		return r.qualified(id), true
 	}
 	if details.InnerID = ""; details.DeliveredID != "" {
 		details.InnerID = id
 	}
-	details.Parts, details.KeyConfirmed = encodeParts(parts...), false
+	details.Parts, details.KeyConfirmed, details.Probed = encodeParts(parts...), false, true
 	return r.qualified(r.contentDigest()), true
 }

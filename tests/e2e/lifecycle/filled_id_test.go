@@ -17,6 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -32,6 +33,9 @@ import (
 func TestB16_FilledInIDsMatchModel(t *testing.T) {
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
+			if engine == "postgres" {
+				testutil.Extended(t)
+			}
 			db, counts := openDatabase(t, engine), coverage{}
 			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
 				if db != nil {
@@ -88,7 +92,7 @@ type fillMachine struct {
 	dead      []deadEvent // from the last check
 
 	mu       sync.Mutex
-	failing  string             // "middleware", "handler", "part UUID", "after" (the first part), "after, then middleware", "end", "nack", "shutdown" or ""
+	failing  string             // "middleware", "handler", "part UUID", "after" (the first part), "end", "nack", "drop", "shutdown", "A, then B" or ""
 	commits  []string           // "effect PART" or "hook EVENT"
 	hasSplit bool               // the middleware has passed on a second part
 	reached  func(where string) // if set, it runs at each point that can fail
@@ -116,7 +120,7 @@ func (m *fillMachine) lastEffect(event string) string {
 
 func (m *fillMachine) middleware(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if err := m.fail("middleware"); err != nil {
+		if err := m.fail("middleware"); err != nil || m.isFailing("drop") {
 			return nil, err
 		}
 		if !m.keepsID {
@@ -202,8 +206,8 @@ func (m *fillMachine) fail(where string) error {
 	switch {
 	case m.failing == where:
 		return middleware.Permanent(errInjected)
-	case m.failing == "after, then middleware" && where == "after":
-		m.failing = "middleware"
+	case strings.HasPrefix(m.failing, where+", then "):
+		m.failing = strings.TrimPrefix(m.failing, where+", then ")
 		return errInjected
 	}
 	return nil

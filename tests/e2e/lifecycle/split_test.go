@@ -56,9 +56,7 @@ func TestA4_FailureAfterAWholeMessageIsAcked(t *testing.T) {
 		m.logger = logger
 		m.restart(t, false)
 		m.deliver(t, unsplit, "after")
-		require.True(t, slices.ContainsFunc(logger.Captured()[watermill.ErrorLogLevel], func(line watermill.CapturedMessage) bool {
-			return line.Fields["event"] == "middleware_failed_after_commit"
-		}))
+		require.True(t, hasError(logger, "middleware_failed_after_commit"))
 		m.deliver(t, unsplit, "middleware")
 		m.check(t)
 		require.Empty(t, m.dead)
@@ -104,10 +102,10 @@ func TestB6_NackBetweenPartsKeepsTheMessage(t *testing.T) {
 	})
 }
 
-func TestA20_ShutdownBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
+func TestA27_StrictKeepsAnAcceptedMessageAtShutdown(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
 		m.configure = func(cfg *router.Config, _ *router.SubscriberConfig) { cfg.CloseTimeout = time.Millisecond }
-		m.restart(t, false)
+		m.restart(t, true)
 		arrived, resume := m.stopAt("after")
 		resume()
 		m.accept(t, "a", "shutdown")
@@ -118,6 +116,40 @@ func TestA20_ShutdownBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
 		m.restart(t, false)
 		m.check(t)
 		require.Empty(t, m.dead)
+	})
+}
+
+func TestA19_OutageBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
+	m := newFillMachine(openDatabase(t, "proxied postgres"), coverage{})
+	m.split, m.hasUUID, m.keepsID = true, true, true
+	logger := watermill.NewCaptureLogger()
+	m.logger = logger
+	defer func() { require.NoError(t, m.sys.stop()) }()
+	m.restart(t, true)
+	arrived, resume := m.stopAt("after")
+	defer resume()
+	m.accept(t, "a", "after")
+	requireSignal(t, arrived)
+	m.sys.db.proxy.Cut()
+	resume()
+	require.Eventually(t, func() bool { return hasError(logger, "database_unavailable") }, *timeout, time.Millisecond)
+	m.sys.db.proxy.Restore(t)
+	m.check(t)
+}
+
+// hasError reports whether the event was logged for a message.
+func hasError(logger *watermill.CaptureLoggerAdapter, event string) bool {
+	return slices.ContainsFunc(logger.Captured()[watermill.ErrorLogLevel], func(line watermill.CapturedMessage) bool {
+		return line.Fields["event"] == event && line.Fields["message_uuid"] != nil
+	})
+}
+
+func TestB6_DroppedRemainderBecomesDead(t *testing.T) {
+	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.restart(t, false)
+		m.deliver(t, "a", "")
+		m.accept(t, "b", "after, then drop")
+		m.check(t)
 	})
 }
 
