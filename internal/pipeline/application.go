@@ -65,7 +65,11 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 			return nil, probe.Err
 		}
 		watched := delivery.Watched(ctx)
-		produced, err := s.runPart(msg, next)
+		var produced []*message.Message
+		err := announcePart(s.Attempts, msg)
+		if err == nil {
+			produced, err = next(msg)
+		}
 		if s.Pause != nil && watched != nil {
 			watched.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
 		}
@@ -82,16 +86,20 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 	}
 }
 
-func (s Stages) runPart(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
-	if d := delivery.In(msg.Context()); d != nil && s.Attempts != nil {
-		if _, again := d.Confirmed(); again {
-			if err := s.Attempts.NextPart(msg); err != nil {
-				d.Leave(err)
-				return nil, err
-			}
-		}
+// announcePart calls [Attempts.NextPart] unless msg is the first of its delivery. attempts may be nil.
+func announcePart(attempts Attempts, msg *message.Message) error {
+	d := delivery.In(msg.Context())
+	if d == nil || attempts == nil {
+		return nil
 	}
-	return next(msg)
+	if _, again := d.Confirmed(); !again {
+		return nil
+	}
+	err := attempts.NextPart(msg)
+	if err != nil {
+		d.Leave(err)
+	}
+	return err
 }
 
 // aroundHandler runs directly outside the handler. It records the message's correlation ID, which the
