@@ -306,7 +306,11 @@ func TestF5_ErasingASeparateRowKeepsTheOtherMessage(t *testing.T) {
 		erased, err := a.store.(operator).Erase(t.Context(), inbox.Erasure{MessageID: failing[separate].MessageID})
 		require.NoError(t, err)
 		require.Equal(t, 1, erased.Canceled)
-		require.EqualValues(t, 1, a.stored().Waiting)
+		a.stop()
+		_, err = a.store.(operator).Reschedule(t.Context(), a.consumer, "a", time.Now())
+		require.NoError(t, err)
+		a.start()
+		require.Equal(t, []string{"charge"}, a.finish())
 	})
 }
 
