@@ -3,7 +3,6 @@ package identity
 import (
 	"bytes"
 	"hash/maphash"
-	"regexp"
 	"slices"
 	"sync"
 
@@ -195,13 +194,8 @@ func (r Record) reused(key inbox.Key) Record {
 	d := r.Delivery
 	r.Key = inbox.Key{
 		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
-		MessageID: "reused-" + digest(key.MessageID+"\x00"+key.IdempotencyKey+"\x00"+string(d.Original.Payload)),
+		MessageID: reusedID(key, d.Original.Payload),
 	}
 	r.Details, r.distinction = delivery.Details{UUID: d.Original.UUID}, ""
 	return r.storable()
 }
-
-// IsReused reports whether [Record.Reused] has generated the message ID of key.
-func IsReused(key inbox.Key) bool { return reusedID.MatchString(key.MessageID) }
-
-var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)

@@ -1,0 +1,34 @@
+package identity
+
+import (
+	"regexp"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// A message whose ID belongs to another message is stored under "reused-" and 26 characters. The first 13
+// are a hash of the original ID, so that an index finds the row by that ID. The others also depend on the
+// idempotency key and the payload. In release d3c424f8, all 26 are one hash.
+
+const (
+	reusedPrefix = "reused-"
+	halfDigest   = 13
+	afterDigits  = "W" // sorts after every character of a digest
+)
+
+func reusedID(key inbox.Key, payload []byte) string {
+	from, _ := ReusedRange(key.MessageID)
+	return from + digest(key.MessageID + "\x00" + key.IdempotencyKey + "\x00" + string(payload))[:halfDigest]
+}
+
+// ReusedRange returns the bounds of the IDs under which other payloads with the given ID are stored. The
+// upper bound is exclusive.
+func ReusedRange(id string) (from, to string) {
+	from = reusedPrefix + digest(id)[:halfDigest]
+	return from, from + afterDigits
+}
+
+// IsReused reports whether [Record.Reused] has generated the message ID of key.
+func IsReused(key inbox.Key) bool { return reusedPattern.MatchString(key.MessageID) }
+
+var reusedPattern = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
