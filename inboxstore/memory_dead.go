@@ -84,7 +84,7 @@ func (m *Memory) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error)
 
 // ReplayAllDead behaves like [Store.ReplayAllDead].
 func (m *Memory) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return onPage(ctx, filter, m.ListDead, deadNumber, m.ReplayDead)
+	return replayPage(ctx, filter, m.ListDead, m.ReplayDead)
 }
 
 // DiscardDead behaves like [Store.DiscardDead].

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -160,8 +161,47 @@ func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) 
 // To replay all matching messages, call it repeatedly until the result's Asked field, the number of
 // messages on the page, is less than [DeadFilter.Limit]. If replayed messages may fail again
 // meanwhile, set [DeadFilter.Age] so that they are not selected again.
+//
+// ReplayAllDead skips rows with a "reused-" ID. Such a row holds another payload that arrived with
+// the ID of an earlier message, so its replay may repeat that message's effect. Use
+// [Store.ReplayDead] to replay it. Skipped rows are not part of a page, and do not count in Asked
+// or Changed. The last call of a loop reports their total in Skipped. A call that returns a full
+// page reports 0.
 func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
-	return onPage(ctx, filter, s.ListDead, deadNumber, s.ReplayDead)
+	return replayPage(ctx, filter, s.ListDead, s.ReplayDead)
+}
+
+// replayPage implements ReplayAllDead. Every call of a loop passes the same "reused-" rows again,
+// so only the call that reaches the end of the list reports them.
+func replayPage(
+	ctx context.Context, filter DeadFilter,
+	list func(context.Context, DeadFilter) ([]DeadRow, error), replay func(context.Context, ...int64) (Changed, error),
+) (Changed, error) {
+	skipped, atEnd := 0, false
+	withoutReused := func(ctx context.Context, f DeadFilter) (page []DeadRow, _ error) {
+		for size := f.Limit; ; f.Limit = MaxPage {
+			rows, err := list(ctx, f)
+			if err != nil {
+				return nil, err
+			}
+			for _, row := range rows {
+				f.After = row.Seq
+				if ident.IsReused(inbox.Key{MessageID: row.Envelope.Message.UUID}) {
+					skipped++
+				} else if page = append(page, row); len(page) == size {
+					return page, nil
+				}
+			}
+			if atEnd = len(rows) < f.Limit; atEnd {
+				return page, nil
+			}
+		}
+	}
+	changed, err := onPage(ctx, filter, withoutReused, deadNumber, replay)
+	if atEnd {
+		changed.Skipped = skipped
+	}
+	return changed, err
 }
 
 // DiscardDead deletes dead messages. A message that is no longer dead is skipped and does not count
@@ -173,8 +213,8 @@ func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error)
 	return changed, err
 }
 
-// DiscardAllDead deletes one page of the dead messages that match filter. See [Store.ReplayAllDead]
-// for paging.
+// DiscardAllDead deletes one page of the dead messages that match filter, including rows with a
+// "reused-" ID. See [Store.ReplayAllDead] for paging.
 func (s *Store) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
 	return onPage(ctx, filter, s.ListDead, deadNumber, s.DiscardDead)
 }

@@ -15,7 +15,12 @@ import (
 
 // Changed is the result of an operation on several rows. Asked is the number of distinct rows
 // requested, and Changed is the number of rows that were changed.
-type Changed struct{ Asked, Changed int }
+type Changed struct {
+	Asked, Changed int
+	// Skipped is the number of "reused-" rows that the inbox's ReplayAllDead left dead. Asked does
+	// not include them. For other operations, Skipped is 0.
+	Skipped int `json:",omitempty"`
+}
 
 // Requeue makes dead rows pending and due immediately. It resets their Attempt and Rejections to 0
 // and keeps their last error.

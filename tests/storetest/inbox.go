@@ -100,6 +100,7 @@ func Inbox(t *testing.T, h InboxHarness) {
 		{"B7_DeadMessagesAreListed", operated, deadListed},
 		{"B7_ReplayedMessageIsHandledOnce", operated, deadReplayed},
 		{"B7_ReplayInPagesComesToAnEnd", operated, deadReplayedInPages},
+		{"B7_BulkReplaySkipsReusedRows", operated, bulkReplaySkipsReused},
 		{"B7_ReplayAndDeliveryAtOnce", operated && !h.Features.SingleConnection, deadReplayedBeside},
 		{"B7_ReplayBeginsAnew", operated, deadBeginsAnew},
 		{"B7_DiscardedMessageIsGone", operated, deadDiscarded},
