@@ -155,6 +155,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	s := pipeline.Stages{
 		Redelivery:  cfg.redelivery(),
 		Pause:       cfg.pauseStages(),
+		Outages:     new(pipeline.Outages),
 		Telemetry:   Telemetry(cfg.InboxConfig),
 		Attempts:    newAttempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}),
 		Interrupted: Interrupted,
@@ -199,7 +200,7 @@ func (c ChainConfig) redelivery() pipeline.Redelivery {
 			requeuedBefore := errors.Is(first, errHeld) // an earlier delivery began the backoff
 			return transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx)) && !requeuedBefore && !errors.Is(latest, errNacked)
 		},
-		Ending: c.Transaction.Closing,
+		NackHold: cmp.Or(c.Policy.Hold, defaultHold), Ending: c.Transaction.Closing,
 	}
 }
 

@@ -26,7 +26,7 @@ import (
 func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
-	publish, err := middleware.PoisonQueueWithFilter(recovering{printableReason{publisher}}, topic, ShouldDeadLetter)
+	publish, err := middleware.PoisonQueueWithFilter(recovering{printableReason{publisher}}, topic, isFailure)
 	if err != nil {
 		return nil, err
 	}

@@ -91,10 +91,10 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 
 // explainInterruption wraps the error of a canceled delivery. d may be nil.
 func explainInterruption(d *delivery.Delivery, err error) error {
-	if d != nil && d.Stored != nil && d.Stored.TimedOut() {
+	if d.ExceededHandleTimeout() {
 		return fmt.Errorf("the delivery exceeded the HandleTimeout of the inbox subscriber: %w", err)
 	}
-	if outcome, _ := d.Outcome(); outcome == delivery.Failed && d.MissedAckDeadline() && !d.Shortened.Load() { // the handler has run
+	if d.ExceededAckDeadline() {
 		return fmt.Errorf("%w: %w", delivery.ErrAckDeadline, err)
 	}
 	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
 // This file decides what happens after a failure, based on the error and on the number of failed
@@ -34,7 +36,15 @@ func ShouldRetry(params middleware.RetryParams) bool {
 // It returns false for [inbox.Transient] errors, and if the handler has exceeded the subscriber's
 // ack deadline. After that deadline, the broker redelivers the message even if it is acked, so
 // every delivery would add a copy to the dead-letter topic.
+//
+// It also returns false at shutdown, even if a middleware such as Watermill's Retry has replaced the
+// error with [context.Canceled]. A handler that returns that error without a shutdown has failed.
 func ShouldDeadLetter(err error) bool {
+	return isFailure(err) && (!errors.Is(err, context.Canceled) || pipeline.Blamed(err))
+}
+
+// isFailure is [ShouldDeadLetter] for an error that has passed [Interrupted].
+func isFailure(err error) bool {
 	return !inbox.Transient(err) && !errors.Is(err, delivery.ErrAckDeadline)
 }
 
@@ -50,20 +60,12 @@ func Permanent(err error) error {
 	if errors.As(err, &foreign) {
 		err = unwrapped{err}
 	}
-	return permanentError{err}
+	return pipeline.Permanent(err)
 }
 
 // IsPermanent reports whether err, or an error that it wraps, was marked by [Permanent] or
 // [backoff.Permanent].
-func IsPermanent(err error) bool {
-	var own permanentError
-	var foreign *backoff.PermanentError
-	return errors.As(err, &own) || errors.As(err, &foreign)
-}
-
-type permanentError struct{ error }
-
-func (p permanentError) Unwrap() error { return p.error }
+func IsPermanent(err error) bool { return pipeline.IsPermanent(err) }
 
 // unwrapped hides a backoff.PermanentError from errors.As. Watermill's Retry would otherwise return
 // only the error inside it and drop all wrappers around it.

@@ -47,6 +47,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		RejectUnreadable: h.rejectUnreadable,
 		Pause:            h.pauseStages(),
 		Redelivery:       h.redelivery(),
+		Outages:          &h.router.outages,
 	}
 	if s.Requeue == nil && p.transport.Disconnect != nil {
 		s.Requeue = h.disconnect

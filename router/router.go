@@ -40,7 +40,8 @@ type Router struct {
 	metrics    *telemetry.Inbox
 	store      storeFeatures
 
-	health healthState
+	health  healthState
+	outages pipeline.Outages
 
 	policy        *logline.Policy      // see Config.Strict
 	startupEnd    sync.Once            // see finishStartup

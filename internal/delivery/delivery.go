@@ -63,7 +63,8 @@ type Delivery struct {
 	firstID      *string   // see IsFirst
 	outcome      Outcome
 	cause        error
-	innerErr     error
+	runErr       error // see LastRun
+	ran          bool
 	failedInside bool
 	passedInside bool
 
@@ -461,21 +462,47 @@ func (d *Delivery) Outcome() (Outcome, error) {
 	return d.outcome, d.cause
 }
 
-// SetInnerErr records the error that the application's middlewares receive. It does nothing on a nil delivery.
-func (d *Delivery) SetInnerErr(err error) {
+// ForgetRuns is called before the application's middlewares run.
+func (d *Delivery) ForgetRuns() { d.setRun(false, nil) }
+
+// StartRun records that the application's middlewares have passed the message on. d may be nil.
+func (d *Delivery) StartRun() { d.setRun(true, nil) }
+
+// FailRun records the error that the application's middlewares receive. d may be nil.
+func (d *Delivery) FailRun(err error) { d.setRun(true, err) }
+
+func (d *Delivery) setRun(ran bool, err error) {
 	if d == nil {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.innerErr = err
+	d.ran, d.runErr = ran, err
 }
 
-// InnerErr returns the latest argument of SetInnerErr.
-func (d *Delivery) InnerErr() error {
+// LastRun reports whether the application's middlewares have passed the message on, and returns the
+// error of the last such run. The error is nil after a panic.
+func (d *Delivery) LastRun() (ran bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.innerErr
+	return d.ran, d.runErr
+}
+
+// Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt,
+// such as a shutdown. d may be nil.
+func (d *Delivery) Interrupted() bool {
+	return d != nil && d.Err() != nil && !d.ExceededHandleTimeout() && !d.ExceededAckDeadline()
+}
+
+// ExceededHandleTimeout reports whether the inbox subscriber's HandleTimeout has expired. d may be nil.
+func (d *Delivery) ExceededHandleTimeout() bool {
+	return d != nil && d.Stored != nil && d.Stored.TimedOut()
+}
+
+// ExceededAckDeadline reports whether the handler had the whole ack deadline, and failed after it. d may be nil.
+func (d *Delivery) ExceededAckDeadline() bool {
+	outcome, _ := d.Outcome()
+	return outcome == Failed && d.MissedAckDeadline() && !d.Shortened.Load()
 }
 
 // CorrelationKey is the metadata key of Watermill's CorrelationID middleware.

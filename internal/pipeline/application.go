@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -13,6 +14,7 @@ import (
 
 // outsideMiddlewares runs directly outside the application's middlewares.
 func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
+	handler := &recovery{outages: cmp.Or(s.Outages, new(Outages))}
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.In(msg.Context())
 		if d.Probe != nil && s.Attempts != nil {
@@ -26,11 +28,13 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			}
 			d.Pause.Watched.Store(true)
 		}
+		outage := handler.pending()
+		d.ForgetRuns()
 		produced, err := next(msg)
 		if pausable && d.TakeStopped() { // a paused message is not retried or dead-lettered
 			return nil, delivery.ErrPaused
 		}
-		return produced, blameMiddlewares(d, err)
+		return produced, handler.verdict(d, msg, outage, err)
 	}
 }
 
@@ -64,9 +68,10 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 			probe.Identify(msg)
 			return nil, probe.Err
 		}
-		watched := delivery.Watched(ctx)
+		d, watched := delivery.In(ctx), delivery.Watched(ctx)
+		d.StartRun()
 		var produced []*message.Message
-		err := announcePart(s.Attempts, msg)
+		err := announcePart(s.Attempts, d, msg)
 		if err == nil {
 			produced, err = next(msg)
 		}
@@ -80,15 +85,12 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 			// A poison queue must not receive a message that has not failed. SubscriberTx.watch restores the error.
 			return nil, nil
 		}
-		err = Excuse(err)
-		delivery.In(msg.Context()).SetInnerErr(err)
-		return produced, err
+		return produced, endRun(ctx, d, err)
 	}
 }
 
-// announcePart calls [Attempts.NextPart] unless msg is the first of its delivery. attempts may be nil.
-func announcePart(attempts Attempts, msg *message.Message) error {
-	d := delivery.In(msg.Context())
+// announcePart calls [Attempts.NextPart] unless msg is the first of its delivery. attempts and d may be nil.
+func announcePart(attempts Attempts, d *delivery.Delivery, msg *message.Message) error {
 	if d == nil || attempts == nil {
 		return nil
 	}

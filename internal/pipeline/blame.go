@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/cenkalti/backoff/v5"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -60,6 +61,18 @@ func BlameUnexcused(err error) error {
 		return err
 	}
 	return Blame(err)
+}
+
+// Permanent implements middleware.Permanent.
+func Permanent(err error) error { return permanentError{err} }
+
+type permanentError struct{ error }
+
+func (p permanentError) Unwrap() error { return p.error }
+
+// IsPermanent implements middleware.IsPermanent.
+func IsPermanent(err error) bool {
+	return errors.As(err, new(permanentError)) || errors.As(err, new(*backoff.PermanentError))
 }
 
 // MapError returns a middleware that passes every error through f.

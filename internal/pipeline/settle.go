@@ -114,8 +114,8 @@ type Redelivery struct {
 	// Discards reports whether a nack can remove the message from its queue. It may be nil.
 	// first and latest are the errors of the delivery's first and latest run.
 	Discards func(ctx context.Context, first, latest error) bool
-	// NackHold limits how long a message is held after its handler has nacked it. It applies only
-	// without [Stages.Attempts].
+	// NackHold limits how long a message is held after an interruption that the application's
+	// middlewares have hidden. Without [Stages.Attempts], it also applies after a handler's nack.
 	NackHold time.Duration
 	// Ending is closed when the subscription is about to end. It may be nil.
 	Ending <-chan struct{}
@@ -162,6 +162,10 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 		return true
 	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first, err):
 		return s.Redelivery.avoidDiscard(ctx, r)
+	case errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil:
+		// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
+		d.Shortened.Store(true)
+		return s.Redelivery.hold(ctx, minRedeliveryDelay, r.began.Add(s.Redelivery.NackHold))
 	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
 		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
 	}
