@@ -221,6 +221,9 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 		if err := s.deleteMoved(ctx, d.Consumer, failed.movedFrom); err != nil {
 			return err
 		}
+		if err := hook.checkProvisional(ctx, s.requireFree); err != nil {
+			return err
+		}
 		if err := s.bury(ctx, held, failed, text); err != nil {
 			return err
 		}

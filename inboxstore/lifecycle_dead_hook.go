@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -25,21 +26,65 @@ type deadHook struct {
 	key       inbox.Key // the hook's inbox row
 	formerIDs []string  // the hook may have committed under these IDs
 	ran       bool      // fn was called in the latest transaction
+	// provisional is the key from before the application's middlewares, if the message has an
+	// idempotency key but has not passed them. It can suppress the hook, but never discards the message.
+	provisional *inbox.Key
+	suppressed  bool // see checkProvisional
 
 	handling *delivery.Handling // the context of that call
 }
 
 func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
-	key := failed.confirmedKey()   // an estimated key could suppress the hook of another message
+	if ident.IsReused(failed.key) { // the compensation would undo the message that has the original ID
+		fn = nil
+	}
+	key := failed.confirmedKey()
+	var provisional *inbox.Key
+	if whole := failed.origin.InnerID == "" && failed.origin.Parts == ""; whole && key.IdempotencyKey != failed.key.IdempotencyKey {
+		estimate := failed.key
+		provisional = &estimate
+		if failed.origin.KeyFromMessage || opts.KeysStable { // other keys can lack their tenant, and suppress another tenant's hook
+			key = estimate
+		}
+	}
 	if opts.RowID != d.MessageID { // a wrapper has changed the ID, so the other IDs could belong to another message
 		opts.MessageID, opts.FormerID = "", ""
 	}
 	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(opts.MessageID, key.MessageID)
-	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key}
+	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
 	if opts.FormerID != "" {
 		h.formerIDs = []string{opts.FormerID}
 	}
 	return h
+}
+
+// checkProvisional suppresses the hook if the provisional key is processed, or if its hook has
+// committed. requireFree returns [delivery.ErrDuplicate] if a key has an inbox row, and waits for a
+// concurrent transaction that inserts that row.
+func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(context.Context, inbox.Key) error) error {
+	if h.fn == nil || h.provisional == nil {
+		return nil
+	}
+	key := *h.provisional
+	err := requireFree(ctx, key)
+	if key.Consumer = h.key.Consumer; err == nil && h.key.IdempotencyKey == "" { // otherwise run checks the key
+		err = requireFree(ctx, key)
+	}
+	if h.suppressed = errors.Is(err, delivery.ErrDuplicate); h.suppressed {
+		return nil
+	}
+	return err
+}
+
+// requireFree is the argument of [deadHook.checkProvisional]. A key that was processed under the
+// consumer's former name is not free.
+func (s *Store) requireFree(ctx context.Context, key inbox.Key) error {
+	if former, renamed := s.renames.Load(key.Consumer); renamed {
+		if state, _, err := s.findFormer(ctx, key, former.(string)); err != nil || handled(state) {
+			return cmp.Or(err, delivery.ErrDuplicate)
+		}
+	}
+	return s.requireUnhandled(ctx, &record{key: key})
 }
 
 // run calls the hook in the transaction of ctx, unless it has already committed for the message.
@@ -50,10 +95,10 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		return nil
 	}
 	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
-	committed := false
+	committed := h.suppressed
 	for _, id := range append([]string{h.key.MessageID}, slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))...) {
 		key := h.key
-		if id != key.MessageID {
+		if id != key.MessageID || h.suppressed { // an accepted message with the key may still need its hook
 			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
 		}
 		switch outcome, err := begin(ctx, key); {

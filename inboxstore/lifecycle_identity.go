@@ -102,9 +102,7 @@ func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err 
 type copyMover = ident.CopyMover
 
 func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Details) error {
-	opts := callOptions{Details: details}
-	failed := newDeadRecord(d, opts)
-	hook := newDeadHook(nil, d, failed, opts) // only its key is needed
+	failed := newDeadRecord(d, callOptions{Details: details})
 	move := func(ctx context.Context, text textFunc) error {
 		if err := s.deleteMoved(ctx, failed.key.Consumer, failed.movedFrom); err != nil {
 			return err
@@ -112,14 +110,7 @@ func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Det
 		if err := s.bury(ctx, nil, failed, text); err != nil {
 			return err
 		}
-		if err := s.recordDeath(ctx, failed, text); err != nil {
-			return err
-		}
-		if state, err := s.inboxState(ctx, hook.key.Consumer, failed.movedFrom); err != nil || state == "" {
-			return err
-		}
-		_, err := s.beginDeadHook(d.Consumer)(ctx, hook.key) // a failed replay must not repeat the hook
-		return err
+		return s.recordDeath(ctx, failed, text)
 	}
 	return s.writeNested(ctx, move)
 }

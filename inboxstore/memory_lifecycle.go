@@ -208,6 +208,9 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	}
 	var buryErr error
 	err := m.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
+		if err := hook.checkProvisional(ctx, m.requireFree); err != nil {
+			return err
+		}
 		if err := reserve(ctx, held, failed); err != nil {
 			return err
 		}
@@ -234,6 +237,17 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 		return hook.handling.Finish(ctx)
 	}
 	return buryErr
+}
+
+// requireFree behaves like [Store.requireFree].
+func (m *Memory) requireFree(ctx context.Context, key inbox.Key) error {
+	if err := unlessFresh(m.TryBegin(ctx, key)); err != nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.remove(m.rowOf(key))
+	return nil
 }
 
 // reserveAccepted checks that held is still the lease of a message that Accept stored, and extends

@@ -196,7 +196,7 @@ type executor struct {
 	rowID        string            // the ID under which the failed message was stored
 	lastProbe    *delivery.Probe   // nil if no probe has run
 	skipHook     bool              // see errDropped
-	spentHook    bool              // the dead hook is recorded without running; see buryReused
+	spentHook    bool              // the dead hook is recorded without running; see buryMaybeProcessed
 	hasRemainder atomic.Bool       // keepRemainder has succeeded
 	policy       RetryPolicy
 	grace        time.Duration // see RetryPolicy.grace

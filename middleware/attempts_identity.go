@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -291,10 +290,10 @@ func beforeCommit(ctx context.Context, key inbox.Key) error {
 func (e *executor) moveAfterCommit(r identity.Record, cause error) {
 	d := e.record.Delivery
 	e.warnOfReuse()
-	defer func(id string, skip, spent bool) { e.rowID, e.skipHook, e.spentHook = id, skip, spent }(e.rowID, e.skipHook, e.spentHook)
+	defer func(id string) { e.rowID = id }(e.rowID)
 	defer d.Report(d.Outcome())         // bury reports a duplicate if the message has been replayed
 	_ = e.untilAvailable(func() error { // each failure is logged, and this delivery has committed
-		err := e.buryReused(r, cause)
+		err := e.bury(r, 1, false, cause, deadReusedLine())
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil
 		}
@@ -302,30 +301,9 @@ func (e *executor) moveAfterCommit(r identity.Record, cause error) {
 	})
 }
 
-// buryReused stores r without the dead hook: the message may be a duplicate, and compensation would undo the
-// handled message. If the hook has committed for the original ID, a failed replay does not repeat it.
-func (e *executor) buryReused(r identity.Record, cause error) error {
-	e.skipHook = true
-	if e.cfg.OnDead != nil && e.finder != nil {
-		key := e.record.Delivery.Entry().Key
-		err := e.untilAvailable(func() error {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(e.ctx)), countTimeout)
-			defer cancel()
-			hooks, err := e.finder.Find(ctx, inbox.Lookup{Consumer: rowformat.DeadHookConsumer(key.Consumer), MessageID: key.MessageID})
-			e.spentHook = len(hooks) > 0
-			if errors.Is(err, errors.ErrUnsupported) {
-				e.spentHook, err = true, nil // the hook runs at most once
-			}
-			return err
-		})
-		e.spentHook = e.spentHook || err != nil // a shutdown must not lose the message
-	}
-	return e.bury(r, 1, false, cause, deadReusedLine())
-}
-
 func deadReusedLine() logline.Error {
 	line := logDeadInvalid
-	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate, and otherwise replay it."
+	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate. Otherwise replay it by its row number."
 	return line
 }
 
@@ -371,7 +349,15 @@ func (e *executor) checkReuse(s identity.Sighting) error {
 	if !certain {
 		cause = mayBeProcessed(cause)
 	}
-	err := e.buryReused(e.record.Reused(), cause)
+	var state inbox.State
+	err := e.untilAvailable(func() (err error) {
+		state, err = e.stateOf(d.Entry().Key)
+		return err
+	})
+	if err != nil || state == inbox.StateCanceled { // the message must not run, and its payload may be erased data
+		return err
+	}
+	err = e.bury(e.record.Reused(), 1, false, cause, deadReusedLine())
 	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
 		d.Report(delivery.Duplicate, nil)
 	}

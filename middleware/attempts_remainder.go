@@ -34,7 +34,7 @@ func (a *attemptsStage) NextPart(msg *message.Message) error {
 		return nil
 	}
 	// The consumer was not marked yet when the earlier part committed.
-	state, err := e.ownState()
+	state, err := e.stateOf(e.record.Key)
 	if state == inbox.StateHandled {
 		err = e.keepRemainder(uow.Detach(e.ctx))
 	}
@@ -95,7 +95,7 @@ func (e *executor) failRemainder(cause error) (moved bool, err error) {
 		return false, nil
 	}
 	var state inbox.State
-	if err = e.untilAvailable(func() (err error) { state, err = e.ownState(); return err }); state != inbox.StateHandled {
+	if err = e.untilAvailable(func() (err error) { state, err = e.stateOf(e.record.Key); return err }); state != inbox.StateHandled {
 		return false, err
 	}
 	policy := e.policy

@@ -134,7 +134,7 @@ func (e *executor) failedAfterCommit() (bool, error) {
 	if !d.PassedInside() || key.MessageID != e.record.Key.MessageID {
 		return false, nil
 	}
-	if state, err := e.ownState(); err != nil || state != "" {
+	if state, err := e.stateOf(e.record.Key); err != nil || state != "" {
 		return state == inbox.StateHandled, err
 	}
 	ctx, cancel := e.storeContext(e.record)
@@ -142,19 +142,22 @@ func (e *executor) failedAfterCommit() (bool, error) {
 	return e.lookUp(ctx, key), nil // a joined transaction has not committed
 }
 
-// ownState returns StateHandled or StateCanceled if the ID with which the message was delivered has that
-// state, and otherwise "". An erased message counts as canceled.
-func (e *executor) ownState() (state inbox.State, _ error) {
+// stateOf returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "". An
+// erased message counts as canceled.
+func (e *executor) stateOf(key inbox.Key) (state inbox.State, _ error) {
 	if e.finder == nil {
 		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(e.ctx)), countTimeout)
 	defer cancel()
-	found, err := e.finder.Find(ctx, inbox.Lookup{Consumer: e.record.Key.Consumer, MessageID: e.record.Key.MessageID})
+	found, err := e.finder.Find(ctx, inbox.Lookup{Consumer: key.Consumer, MessageID: key.MessageID})
 	if errors.Is(err, errors.ErrUnsupported) {
 		return "", nil
 	}
 	for _, f := range found {
+		if f.MessageID != key.MessageID { // another payload with this ID
+			continue
+		}
 		if f.State == inbox.StateCanceled || f.Erased {
 			return inbox.StateCanceled, nil
 		}
@@ -170,7 +173,7 @@ func (e *executor) isCanceled(r identity.Record) bool {
 	if !slices.Contains(r.Parts(), e.record.Key.MessageID) {
 		return false
 	}
-	state, _ := e.ownState() // after an error, the message is kept
+	state, _ := e.stateOf(e.record.Key) // after an error, the message is kept
 	return state == inbox.StateCanceled
 }
 

@@ -34,6 +34,16 @@ func oneID(t *testing.T) (*gochannel.GoChannel, func(payloads ...string)) {
 
 func withInbox(c *router.Config) { c.EnableInbox = router.On }
 
+// replayByNumber replays every dead message, including those that a bulk replay skips.
+func replayByNumber(t *testing.T, store *inboxstore.Store) {
+	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	for _, row := range dead {
+		_, err := store.ReplayDead(t.Context(), row.Seq)
+		require.NoError(t, err)
+	}
+}
+
 func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
 	b := newBench(t, withInbox)
 	broker, publish := oneID(t)
@@ -88,8 +98,7 @@ func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 			require.ElementsMatch(t, []string{"2", "3"}, payloads)
 			require.Contains(t, causes[0], "Config.Strict rejects message_id_reused")
 
-			_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
-			require.NoError(t, err)
+			replayByNumber(t, store)
 			require.ElementsMatch(t, []string{"id 2", "id 3"}, []string{receive(t, handled), receive(t, handled)})
 			require.NoError(t, b.Close())
 			require.Empty(t, handled)
@@ -218,8 +227,7 @@ func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "", []byte("<2>"))
 	deadLetters(t, db, 1)
 	for replay := range 2 { // the first replay reveals the reused ID
-		_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
-		require.NoError(t, err)
+		replayByNumber(t, store)
 		if replay == 0 {
 			deadLetters(t, db, 1)
 		}
@@ -288,7 +296,6 @@ func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
 	b.start(t, t.Context())
 	publish("1", "2")
 	deadLetters(t, db, 1)
-	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
-	require.NoError(t, err)
+	replayByNumber(t, store)
 	require.Equal(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
 }

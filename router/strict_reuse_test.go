@@ -103,7 +103,7 @@ func TestDeadPayloadsWithOneIdempotencyKeyAreNoReuse(t *testing.T) {
 	s.sendDead("a", "")
 	s.sendDead("b", "")
 	s.restart()
-	s.apply(s.store.ReplayDead, s.requireDead(2)[1].Seq)
+	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 	require.Equal(t, "b", receive(t, s.handled))
 	require.False(t, s.log.Has("error", "message_id_reused"), s.log)
 }
@@ -267,7 +267,7 @@ func (f flakyFinder) Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding,
 	}
 }
 
-func TestStrictKeepsTheDeadHookAfterAFailedLookup(t *testing.T) {
+func TestStrictKeepsAReusedIDAfterAFailedLookup(t *testing.T) {
 	failures := make(chan error, 1)
 	s := newReuseService(t, router.SubscriberConfig{}, func(c *router.Config) { c.Inbox = flakyFinder{c.Inbox.(*inboxstore.Store), failures} })
 	s.send("a", "")
@@ -277,7 +277,7 @@ func TestStrictKeepsTheDeadHookAfterAFailedLookup(t *testing.T) {
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 	s.retryFirst()
 	s.requireDead(1)
-	require.EqualValues(t, 1, s.hooks.Load())
+	require.Zero(t, s.hooks.Load())
 }
 
 func TestStrictSkipsTheDuplicateOfAnEditedMessage(t *testing.T) {

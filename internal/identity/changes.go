@@ -41,6 +41,12 @@ func (c *changes) always(consumer string) bool {
 	return o.id.Load() && !o.sameID.Load()
 }
 
+// keysStable implements [delivery.Details.KeysStable].
+func (c *changes) keysStable(consumer string) bool {
+	o := c.of(consumer)
+	return o.sameID.Load() && !o.key.Load()
+}
+
 // Observe compares the identity with which d entered and the identity that reached the inbox stage.
 // It returns true the first time that a middleware of the consumer has changed a message ID.
 func (v *Resolver) Observe(d *delivery.Delivery) (firstChangedID bool) {

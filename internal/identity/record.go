@@ -228,6 +228,7 @@ func (r Record) ForDeadHook() Record {
 	r = r.Distinct()
 	row, details, parts := r.Key.MessageID, &r.Details, r.Parts()
 	details.RowID, details.MessageID = row, r.Message().MessageID
+	details.KeysStable = r.resolver.changes.keysStable(r.Key.Consumer)
 	if r.MayBeSplit() {
 		details.MessageID = OfRow(row, details.Origin)
 	}

@@ -75,11 +75,11 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 		return Replace // the store protects an edit
 	}
 	switch {
-	case mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered), delivered.KeepPayloads && !samePayload(stored, delivered):
+	case mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered), IsSecondPayload(stored, delivered):
 		return Apart
 	case stored.Failed || delivered.Failed:
 		return Replace
-	case !samePayload(stored, delivered):
+	case !samePayload(stored, delivered) && !sameKey(delivered.Key, stored.Key):
 		// The first payload must run first, and the second is needed if the first fails.
 		return Apart
 	case stored.KeyConfirmed || stored.Key == delivered.Key:

@@ -81,7 +81,11 @@ func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 				}
 			}
 			publish()
-			_, err = cfg.Inbox.(*inboxstore.Store).ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "shop/billing"})
+			store := cfg.Inbox.(*inboxstore.Store)
+			dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "shop/billing"})
+			require.NoError(t, err)
+			require.Len(t, dead, 1)
+			_, err = store.ReplayDead(t.Context(), dead[0].Seq)
 			require.NoError(t, err)
 			require.Eventually(t, func() bool { return len(handled) == 2 }, time.Minute, 10*time.Millisecond)
 			publish()

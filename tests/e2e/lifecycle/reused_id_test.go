@@ -18,8 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// Under Strict, each payload that arrives with one ID is either handled or dead, and a replay of the
-// dead messages leaves each payload handled exactly once.
+// Under Strict, each payload that arrives with one ID is either handled or dead, and replaying the
+// dead messages by number leaves each payload handled exactly once.
 func TestStrictLosesNoPayloadOfAReusedID(t *testing.T) {
 	t.Parallel()
 	db := openDatabase(t, "sqlite")
@@ -68,8 +68,12 @@ func runReusedID(t *testing.T, db *database, random *rand.Rand) {
 	}
 	publishing.Wait()
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		_, err := db.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+		dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 		require.NoError(c, err)
+		for _, row := range dead {
+			_, err := db.inbox.ReplayDead(t.Context(), row.Seq)
+			require.NoError(c, err)
+		}
 		var unfinished int
 		require.NoError(c, db.Get(&unfinished, "SELECT count(*) FROM inbox_stored WHERE state <> 'processed'"))
 		require.Zero(c, unfinished)

@@ -45,7 +45,7 @@ func TestA27_ReusedIDMatchesModel(t *testing.T) {
 					m.compare(t)
 				}
 			})
-			counts.require(t, "restart", "replay", "discard", "skip", "skip after restart", reuseCertain, reuseUncertain)
+			counts.require(t, "restart", "replay", "discard", "bulk replay of a reuse", "skip", "skip after restart", reuseCertain, reuseUncertain)
 		})
 	}
 }
@@ -71,6 +71,8 @@ type reuseModel struct {
 	received map[string]bool       // the payloads that had the original ID since the last restart
 	certain  bool                  // the original ID was handled since the last restart
 	counts   coverage
+
+	compensated []string // has the original ID once its message has been dead
 }
 
 // predict applies a delivery to the model. The handler has the given result if it runs.
@@ -84,7 +86,9 @@ func (m *reuseModel) predict(c storedCopy, result string) {
 		delete(m.stored, c)
 		m.effects, m.certain = append(m.effects, c.payload), m.certain || !c.reused
 	case runs:
-		m.stored[c] = result
+		if m.stored[c] = result; result == reuseFailed && !c.reused {
+			m.compensated = []string{"id"}
+		}
 	case m.certain && c.payload == m.effects[0], slices.Contains(m.effects[1:], c.payload):
 		m.counts["skip"]++
 	case !m.certain && len(m.received) == 1:
@@ -110,7 +114,7 @@ type reuseMachine struct {
 	mu        sync.Mutex
 	result    string // of the next handler runs
 	committed []string
-	hooks     []string // the errors that OnDead received
+	hooks     []string // the IDs that OnDead received
 }
 
 func (m *reuseMachine) restart(t *rapid.T) {
@@ -121,7 +125,7 @@ func (m *reuseMachine) restart(t *rapid.T) {
 		Strict: true, AcceptWarnings: []string{"database_can_lose_messages"},
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}, MaxAttempts: -1},
 		OnDead: func(_ context.Context, dead inbox.Dead) error {
-			m.record(&m.hooks, dead.Error)
+			m.record(&m.hooks, dead.MessageID)
 			return nil
 		},
 	}, nil)
@@ -167,6 +171,8 @@ func (m *reuseMachine) step(t *rapid.T) {
 		t.Logf("restart")
 		m.counts["restart"]++
 		m.restart(t)
+	case len(m.stored) > 0 && oneIn(t, 4):
+		m.replayAll(t, result)
 	case len(m.stored) > 0 && oneIn(t, 3):
 		m.control(t, result)
 	default:
@@ -178,6 +184,27 @@ func (m *reuseMachine) step(t *rapid.T) {
 		require.NoError(t, m.source.deliver(message.NewMessage("id", []byte(payload)), false))
 		m.predict(storedCopy{payload: payload}, result)
 	}
+}
+
+// replayAll replays the consumer's dead messages, which runs only the message with the original ID.
+func (m *reuseMachine) replayAll(t *rapid.T, result string) {
+	t.Logf("replay all (%s if it runs)", result)
+	var want inboxstore.Changed
+	for c, state := range maps.Clone(m.stored) {
+		switch {
+		case state == reuseRetrying:
+		case c.reused:
+			m.counts["bulk replay of a reuse"]++
+			want.Skipped++
+		default:
+			want.Changed++
+			m.predict(c, result)
+		}
+	}
+	got, err := m.sys.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
+	require.NoError(t, err)
+	require.Equal(t, want.Changed, got.Changed, "replayed messages")
+	require.Equal(t, want.Skipped, got.Skipped, "skipped messages")
 }
 
 // control retries, replays or discards a stored message.
@@ -235,9 +262,7 @@ func (m *reuseMachine) compare(t *rapid.T) {
 		defer m.mu.Unlock()
 		require.Equal(t, m.effects, m.committed)
 		require.Equal(t, m.stored, got)
-		for _, cause := range m.hooks {
-			require.Equal(t, reuseFailed, reuseResult(cause), "OnDead ran without a failure")
-		}
+		require.Equal(t, m.compensated, m.hooks)
 	}, *timeout, time.Millisecond)
 }
 

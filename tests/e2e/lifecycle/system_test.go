@@ -35,6 +35,7 @@ type inboxStore interface {
 	ListDead(context.Context, inboxstore.DeadFilter) ([]inboxstore.DeadRow, error)
 	ReadDead(context.Context, int64) (inboxstore.DeadRow, error)
 	ReplayDead(context.Context, ...int64) (inboxstore.Changed, error)
+	ReplayAllDead(context.Context, inboxstore.DeadFilter) (inboxstore.Changed, error)
 	DiscardDead(context.Context, ...int64) (inboxstore.Changed, error)
 	EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
 	ReadEdited(context.Context, int64) (inboxstore.EditedRow, error)
