@@ -135,10 +135,10 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed) (*claim, *delivery.Delivery) {
 	e, origin := row.Envelope, rowformat.Decode(d.queue, msg)
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
-	held := d.source.hold(&claim{
+	held := &claim{
 		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
 		failedBefore: row.Rejections > 0, acked: msg.Acked(),
-	})
+	}
 	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
 		key.Claim = held
 	}
@@ -148,6 +148,8 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
 		Stored:   &delivery.Stored{Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1},
 	}
+	held.state = state
+	d.source.hold(held)
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
 	}

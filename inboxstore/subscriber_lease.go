@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -23,15 +24,18 @@ type claim struct {
 	store        acceptor
 	key          inbox.Key
 	acked        <-chan struct{}
-	retry        bool // the row is in the retry queue
-	ordered      bool // the row has an ordering key
-	failedBefore bool // an earlier delivery has failed
+	state        *delivery.Delivery
+	obsolete     atomic.Bool // see [claim.isObsolete]
+	retry        bool        // the row is in the retry queue
+	ordered      bool        // the row has an ordering key
+	failedBefore bool        // an earlier delivery has failed
 
 	mu      sync.Mutex
-	open    int  // open transactions that have fenced the row (see Store.fence)
-	fences  int  // number of times that the row was fenced
-	settled bool // the outcome is stored, so the subscriber has nothing to write
-	moved   bool // Postpone or Bury has committed
+	open    int       // open transactions that have fenced the row (see Store.fence)
+	fences  int       // number of times that the row was fenced
+	settled bool      // the outcome is stored, so the subscriber has nothing to write
+	moved   bool      // Postpone or Bury has committed
+	until   time.Time // the lease lasts at least until this time, by the local clock
 }
 
 // String identifies the row. It never includes the lease token.
@@ -321,6 +325,7 @@ const settleTimeout = 10 * time.Second
 // skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
 // row either.
 func (s *Store) completeUnhandled(ctx context.Context, held *claim) error {
+	held.begin()
 	err := s.own(ctx, func(ctx context.Context) error {
 		if current, err := s.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
 			return cmp.Or(err, inbox.ErrInFlight)
@@ -331,6 +336,6 @@ func (s *Store) completeUnhandled(ctx context.Context, held *claim) error {
 		_, err := s.exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
 		return err
 	})
-	held.settle(err == nil)
+	held.end(err == nil)
 	return err
 }

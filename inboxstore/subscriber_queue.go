@@ -26,18 +26,18 @@ type source struct {
 
 	mu     sync.Mutex
 	claims map[outboxstore.Lease]*claim
+	until  time.Time // the earliest expiry of the leases that are not in claims yet
 }
 
 func newSource(store acceptor, queue outboxstore.Source, retries *listener) *source {
 	return &source{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*claim{}}
 }
 
-// hold adds c, the lease of a message that is about to be delivered, to s.claims and returns it.
-func (s *source) hold(c *claim) *claim {
+// hold adds c, the lease of a message that is about to be delivered, to s.claims.
+func (s *source) hold(c *claim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.claims[c.lease] = c
-	return c
+	s.claims[c.lease], c.until = c, s.until
 }
 
 func (s *source) claim(l outboxstore.Lease) *claim {
@@ -60,6 +60,7 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 	if err != nil && !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return n, err
 	}
+	err = s.withoutObsolete(ctx, err)
 	ordered, delayed := false, false
 	s.mu.Lock()
 	for _, entry := range list {
@@ -122,15 +123,18 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 			before[l] = fences
 		}
 	}
+	until := time.Now().Add(lease)
 	n, err := s.Source.Renew(ctx, waiting, lease)
-	return n, lostOf(err, func(l outboxstore.Lease) bool {
+	s.noteRenewal(waiting, until, err)
+	err = lostOf(err, func(l outboxstore.Lease) bool {
 		c := s.claim(l)
 		if c == nil {
 			return true
 		}
 		fences, renew := c.renewalState()
-		return renew && fences == before[l]
+		return renew && fences == before[l] && !c.isStoringFailure()
 	})
+	return n, s.withoutObsolete(ctx, err)
 }
 
 // lostOf filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and
@@ -158,6 +162,11 @@ func (s *source) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([
 	if store, ok := s.store.lifecycle().(*Store); ok && store.has("start") {
 		request.Owner += rowformat.ClaimedSuffix
 	}
+	s.mu.Lock()
+	if s.until.IsZero() { // renewals advance it from here on
+		s.until = time.Now().Add(request.Lease)
+	}
+	s.mu.Unlock()
 	return s.Source.Claim(ctx, request)
 }
 

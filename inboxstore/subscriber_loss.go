@@ -1,0 +1,88 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A queue reports a lease as lost whenever a write skips its row. This file recognizes the cases in
+// which no other subscriber has claimed the message, so that they are not logged as errors. It
+// affects only the report: the fence and the start check the lease token themselves.
+
+// noteRenewal records the expiry of the leases that a renewal has extended. err lists the others.
+func (s *source) noteRenewal(leases []outboxstore.Lease, until time.Time, err error) {
+	var skipped []outboxstore.Lease
+	if lostOf(err, func(l outboxstore.Lease) bool { skipped = append(skipped, l); return false }) != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.until = until
+	for _, l := range leases {
+		if c := s.claims[l]; c != nil && !slices.Contains(skipped, l) {
+			c.extend(until)
+		}
+	}
+}
+
+func (c *claim) extend(until time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.until = until
+}
+
+// mayHaveExpired reports whether another subscriber can have claimed the row.
+func (c *claim) mayHaveExpired() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !time.Now().Before(c.until)
+}
+
+// isStoringFailure reports whether the delivery has failed within its lease. Postpone or Bury then
+// locks the row and ends the lease, before it calls [claim.transitioned].
+func (c *claim) isStoringFailure() bool {
+	outcome, _ := c.state.Outcome()
+	return outcome == delivery.Failed && !c.mayHaveExpired()
+}
+
+// withoutObsolete removes the obsolete leases from an error of the queue; see [lostOf]. Like the
+// queue's writes, its queries continue during a graceful shutdown.
+func (s *source) withoutObsolete(ctx context.Context, err error) error {
+	if !errors.Is(err, outboxstore.ErrLeaseLost) {
+		return err
+	}
+	ctx, opts := storage.TakeOptions(ctx)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), settleTimeout)
+	defer cancel()
+	if opts.Abort != nil {
+		defer context.AfterFunc(opts.Abort, cancel)()
+	}
+	return lostOf(err, func(l outboxstore.Lease) bool {
+		c := s.claim(l)
+		return c == nil || !c.isObsolete(ctx)
+	})
+}
+
+// isObsolete reports whether the message needs no lease anymore, because one of these happened
+// before the lease expired:
+//   - The message was canceled.
+//   - The message is a retry, and was processed. Any process may then delete its row before the ack;
+//     see [Store.head].
+func (c *claim) isObsolete(ctx context.Context) bool {
+	if !c.obsolete.Load() && !c.mayHaveExpired() {
+		// After an error, the lease is reported as lost.
+		found, _ := c.store.lifecycle().(starter).Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+		c.obsolete.Store(slices.ContainsFunc(found, func(f inbox.Finding) bool {
+			return f.State == inbox.StateCanceled || f.State == inbox.StateHandled && c.retry
+		}))
+	}
+	return c.obsolete.Load()
+}

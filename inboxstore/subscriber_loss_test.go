@@ -1,0 +1,67 @@
+package inboxstore
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
+	const lease = time.Minute
+	for name, test := range map[string]struct {
+		cancel, fail, expire bool
+		lostNow, lostLater   bool
+	}{
+		"taken over":            {lostNow: true, lostLater: true},
+		"canceled":              {cancel: true},
+		"canceled after expiry": {cancel: true, expire: true, lostNow: true, lostLater: true},
+		"failed":                {fail: true, lostLater: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store, ctx := NewMemory(uow.NewMemory()), t.Context()
+				_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)}})
+				require.NoError(t, err)
+				s := newSource(store, store.openQueue("billing"), nil)
+				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
+				require.NoError(t, err)
+				row := claimed[0]
+				_, state := (&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, row.Envelope.Message.Copy(), row)
+				renew := func(lost bool) {
+					t.Helper()
+					if _, err := s.Renew(ctx, []outboxstore.Lease{row.Lease}, lease); lost {
+						require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
+					} else {
+						require.NoError(t, err)
+					}
+				}
+				for range 8 { // renewals postpone the expiry
+					time.Sleep(lease / 4)
+					renew(false)
+				}
+				if test.expire {
+					time.Sleep(lease)
+				}
+				if test.fail {
+					state.Report(delivery.Failed, errNacked)
+				}
+				if test.cancel {
+					_, err = store.Cancel(ctx, "billing", "m1")
+				} else {
+					_, err = s.Source.Release(ctx, []outboxstore.Release{{Lease: row.Lease}})
+				}
+				require.NoError(t, err)
+				renew(test.lostNow)
+				time.Sleep(lease)
+				renew(test.lostLater)
+			})
+		})
+	}
+}
