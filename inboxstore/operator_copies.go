@@ -9,11 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -208,16 +210,42 @@ func (s *Store) lockQueued(ctx context.Context, tx optional.Tx, c *copies) error
 		if row.state != recordLeased || !tx.Has("unclaim") {
 			continue
 		}
-		switch n, err := tx.Exec(ctx, "unclaim", row.Seq, rowformat.ClaimedSuffix); {
+		switch ended, err := s.unclaim(ctx, tx, c, row.Seq); {
 		case err != nil:
 			return err
-		case n > 0:
+		case ended:
 			row.state = recordPending
 		case c.state() == inbox.StateRunning: // otherwise the row is a redundant retry
 			return tooLateError(inbox.StateRunning)
 		}
 	}
 	return s.lockCopies(ctx, tx, c, c.queued())
+}
+
+// On MySQL, unclaim cannot tell a handler's lock from that of a lease renewal or release. Those end
+// quickly, so unclaim is retried with backoff, for about 300 ms in total.
+const (
+	unclaimRetries = 6
+	unclaimBackoff = 5 * time.Millisecond
+)
+
+// unclaim ends the lease of row seq, unless its delivery has started. It returns errUnstable if the
+// message has changed since c was read, for example because the subscriber has released it.
+func (s *Store) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int64) (ended bool, err error) {
+	for retries := 0; ; retries++ {
+		if n, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix); err != nil || n > 0 {
+			return err == nil, err
+		}
+		if err := s.lockCopies(ctx, tx, c, nil); err != nil {
+			return false, err
+		}
+		if retries == unclaimRetries || s.work.Dialect().Name != dialect.MySQL.Name {
+			return false, nil
+		}
+		if !timeutil.Sleep(ctx, unclaimBackoff<<retries) {
+			return false, ctx.Err()
+		}
+	}
 }
 
 // lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the

@@ -1,0 +1,183 @@
+package control_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// stepHooks is a driver that calls a test's functions during its transactions. Either may be nil.
+type stepHooks struct {
+	uow.Beginner
+	exec         func(query string, run func())
+	beforeCommit func()
+}
+
+func (h stepHooks) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+	conn, err := h.Beginner.Begin(ctx, opts)
+	return stepConn{conn, h}, err
+}
+
+type stepConn struct {
+	uow.Conn
+	hooks stepHooks
+}
+
+func (c stepConn) Exec(ctx context.Context, query string, args ...any) (n int64, err error) {
+	if c.hooks.exec == nil {
+		return c.Conn.Exec(ctx, query, args...)
+	}
+	c.hooks.exec(query, func() { n, err = c.Conn.Exec(ctx, query, args...) })
+	return n, err
+}
+
+func (c stepConn) Commit(ctx context.Context) error {
+	if c.hooks.beforeCommit != nil {
+		c.hooks.beforeCommit()
+	}
+	return c.Conn.Commit(ctx)
+}
+
+// queueWith returns the consumer's queue, as a subscriber would use it.
+func (f inboxFixture) queueWith(beforeCommit func()) *outboxstore.Store {
+	work := uow.New(stepHooks{Beginner: uow.SQL(f.db), beforeCommit: beforeCommit}, f.work.Dialect())
+	return outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql", Scope: f.consumer})
+}
+
+// claimUnstarted accepts a message and claims it.
+func (f inboxFixture) claimUnstarted(id string) outboxstore.Lease {
+	f.accept(id, "", 0)
+	claimed, err := f.queueWith(nil).Claim(f.t.Context(), outboxstore.ClaimRequest{Owner: "host" + rowformat.ClaimedSuffix, Limit: 1, Lease: time.Hour})
+	require.NoError(f.t, err)
+	require.Len(f.t, claimed, 1)
+	return claimed[0].Lease
+}
+
+// aroundUnclaim returns a fixture whose first attempt to end a claim runs inside fn.
+func (f inboxFixture) aroundUnclaim(fn func(run func())) inboxFixture {
+	first := true
+	f.t.Cleanup(func() { assert.False(f.t, first, "no statement has tried to end the claim") })
+	f.store = inboxstore.New(uow.New(stepHooks{Beginner: uow.SQL(f.db), exec: func(query string, run func()) {
+		if !first || !strings.Contains(query, "(lease_owner, ") {
+			run()
+			return
+		}
+		first = false
+		fn(run)
+	}}, f.work.Dialect()), inboxstore.LockWait(time.Minute))
+	return f
+}
+
+// duringWrite returns a fixture that finds its row locked by write. The write commits once the
+// fixture waits for that lock, or has skipped the row.
+func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) inboxFixture {
+	return f.aroundUnclaim(func(run func()) {
+		locked, skipped := make(chan struct{}), make(chan struct{})
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			_, err := write(f.queueWith(func() {
+				close(locked)
+				for !f.waitsForLock() {
+					select {
+					case <-skipped:
+						return
+					case <-time.After(time.Millisecond):
+					}
+				}
+			}))
+			assert.NoError(f.t, err)
+		})
+		select {
+		case <-locked:
+		case <-time.After(time.Minute):
+			f.t.Error("the write has not reached its commit")
+		}
+		run()
+		close(skipped)
+		writer.Wait()
+	})
+}
+
+func (f inboxFixture) waitsForLock() (waits bool) {
+	if f.work.Dialect().Name == "postgres" {
+		const query = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+		assert.NoError(f.t, f.db.QueryRowContext(f.t.Context(), query).Scan(&waits))
+	}
+	return waits
+}
+
+func TestF3_WritesOfTheSubscriberDoNotMakeAChangeTooLate(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		f, ctx := newInboxFixture(t, s), t.Context()
+		renew := func(queue *outboxstore.Store, l outboxstore.Lease) (int, error) {
+			return queue.Renew(ctx, []outboxstore.Lease{l}, time.Hour)
+		}
+		release := func(queue *outboxstore.Store, l outboxstore.Lease) (int, error) {
+			return queue.Release(ctx, []outboxstore.Release{{Lease: l}})
+		}
+		for name, interleave := range map[string]func(inboxFixture, outboxstore.Lease) inboxFixture{
+			"during a renewal": func(f inboxFixture, l outboxstore.Lease) inboxFixture {
+				return f.duringWrite(func(queue *outboxstore.Store) (int, error) { return renew(queue, l) })
+			},
+			"during a release": func(f inboxFixture, l outboxstore.Lease) inboxFixture {
+				return f.duringWrite(func(queue *outboxstore.Store) (int, error) { return release(queue, l) })
+			},
+			"after a release": func(f inboxFixture, l outboxstore.Lease) inboxFixture {
+				return f.aroundUnclaim(func(run func()) {
+					_, err := release(f.queueWith(nil), l)
+					assert.NoError(f.t, err)
+					run()
+				})
+			},
+		} {
+			t.Run(name, func(t *testing.T) {
+				f := f
+				f.t, f.consumer = t, name
+				interleave(f, f.claimUnstarted("canceled")).cancel(ctx, "canceled", true, inbox.StateCanceled)
+				interleave(f, f.claimUnstarted("moved")).reschedule(ctx, "moved", time.Now().Add(time.Hour), true, inbox.StateAccepted)
+				f.finding("canceled", inbox.StateCanceled)
+				f.finding("moved", inbox.StateAccepted)
+			})
+		}
+	}, "postgres", "mariadb") // SQLite has one writer at a time
+}
+
+// The fence must not take a lock that unclaim waits for.
+func TestF3_CancelDoesNotWaitForAFencedMessage(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		f := newInboxFixture(t, s)
+		f.store = inboxstore.New(s.work, inboxstore.LockWait(time.Hour))
+		queries, err := s.work.Dialect().Queries("fence.sql")
+		require.NoError(t, err)
+		for _, fence := range []string{"fence", "fence_one"} {
+			if queries[fence] == "" {
+				continue
+			}
+			l := f.claimUnstarted(fence)
+			args := []any{l.Seq, l.Receipt}
+			if fence == "fence" {
+				args = []any{fmt.Sprintf(`[{"seq": %d, "receipt": %q}]`, l.Seq, l.Receipt)}
+			}
+			require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+				require.NoError(t, eachRow(ctx, s, queries[fence], args, func(uow.Rows) error { return nil }))
+				ctx, cancel := context.WithTimeout(uow.Detach(ctx), 30*time.Second)
+				defer cancel()
+				f.cancel(ctx, fence, false, inbox.StateRunning)
+				return nil
+			}))
+		}
+	}, "postgres", "mariadb")
+}
