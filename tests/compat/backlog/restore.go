@@ -21,16 +21,16 @@ func Restore(t *testing.T, db *sql.DB, d dialect.Dialect, file string) {
 	_, err = db.Exec(string(dump))
 	require.NoError(t, err)
 
-	newest, unit := "max(recorded_at)", "1"
+	newest, unit, epoch := "max(recorded_at)", "1", "0"
 	if d.Name == dialect.Postgres.Name {
-		newest, unit = "(extract(epoch FROM max(recorded_at)) * 1000000)::bigint", "interval '1 microsecond'"
+		newest, unit, epoch = "(extract(epoch FROM max(recorded_at)) * 1000000)::bigint", "interval '1 microsecond'", "'epoch'"
 	}
 	var filledAt int64
 	require.NoError(t, db.QueryRow("SELECT "+newest+" FROM inbox_messages").Scan(&filledAt))
 	shift := fmt.Sprintf("(%d) * %s", time.Now().Add(-time.Minute).UnixMicro()-filledAt, unit)
 	for table, columns := range map[string][]string{
 		"inbox_messages":  {"recorded_at"},
-		"inbox_stored":    {"due_at", "finished_at"},
+		"inbox_stored":    {"due_at", "lease_until", "finished_at"},
 		"inbox_failures":  {"first_failed_at", "last_failed_at"},
 		"outbox_messages": {"due_at", "finished_at"},
 		// On MySQL, a mark applies only if it is not older than the row's finished_at.
@@ -41,7 +41,8 @@ func Restore(t *testing.T, db *sql.DB, d dialect.Dialect, file string) {
 			continue // the release had no such table
 		}
 		for _, column := range columns {
-			_, err := db.Exec(fmt.Sprintf("UPDATE %s SET %s = %[2]s + %s", table, column, shift))
+			// The Unix epoch marks a canceled or erased row whose content was purged.
+			_, err := db.Exec(fmt.Sprintf("UPDATE %s SET %s = %[2]s + %s WHERE %[2]s <> %[4]s", table, column, shift, epoch))
 			require.NoError(t, err)
 		}
 	}

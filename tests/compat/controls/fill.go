@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fill stores the samples in empty tables. Run it with release f43aed7.
+// Fill stores the samples in empty tables. Run it with release f43aed7 or d3c424f8.
 func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s := newService(context.Background(), t, db, d)
 	s.withoutHook = billing
@@ -24,7 +24,7 @@ func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s.fillInbox()
 	s.fillOutbox()
 	// The database is left as if the service had stopped in the middle of pendingYear.
-	s.setProgress(consumer(yearly.Name), midyear(pendingYear))
+	s.rewindProgress(midyear(pendingYear))
 	s.exec(fmt.Sprintf(`DELETE FROM outbox_messages WHERE %s LIKE '%%-01-01T%%' AND %[1]s NOT LIKE '%%%d-01-01T%%'`, metadataText(d), pendingYear))
 	if d.Name == dialect.MySQL.Name {
 		s.exec(`DELETE FROM outbox_messages_ids WHERE seq NOT IN (SELECT seq FROM outbox_messages)`)
@@ -49,17 +49,18 @@ func (s *service) fillSchedule() {
 	}
 	s.name = ""
 	s.run(awaitRows(`SELECT name FROM outbox_messages_schedules`))
-	s.setProgress(yearly.Name, midyear(pendingYear-3))
+	s.rewindProgress(midyear(pendingYear - 3))
 	s.name = serviceName
 	s.run(awaitRows(`SELECT payload FROM outbox_messages`))
 }
 
-func (s *service) setProgress(name string, done time.Time) {
+// rewindProgress covers every name of the schedule, because release d3c424f8 also advances a former name.
+func (s *service) rewindProgress(done time.Time) {
 	value := fmt.Sprint(done.UnixMicro())
 	if s.work.Dialect().Name == dialect.Postgres.Name {
 		value = "'" + done.Format(time.RFC3339) + "'"
 	}
-	s.exec(`UPDATE outbox_messages_schedules SET done_until = ` + value + ` WHERE name = '` + name + `'`)
+	s.exec(`UPDATE outbox_messages_schedules SET done_until = ` + value + ` WHERE done_until > ` + value)
 }
 
 func (s *service) exec(statement string) {

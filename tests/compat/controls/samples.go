@@ -1,7 +1,7 @@
 // Package controls stores paused, canceled, erased, recurring and compensated messages with release
-// f43aed7, and verifies them with a later release.
+// f43aed7 or d3c424f8, and verifies them with a later release.
 //
-// That release stored a message under the ID "ID#DIGEST" in two cases: it was resent with another
+// Release f43aed7 stored a message under the ID "ID#DIGEST" in two cases: it was resent with another
 // header during a pause, or a middleware changed its ID. The samples include both.
 //
 // The package uses only the API of release f43aed7, so that it compiles in a checkout of that release.

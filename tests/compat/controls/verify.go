@@ -15,11 +15,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// Verify checks that every message left by [Fill] has the outcome that its state requires.
+// Verify checks that every message left by [Fill] in release f43aed7 has the outcome that its state requires.
 // restore returns a new, migrated copy of the filled database.
 func Verify(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
-	for name, verify := range map[string]func(*service){
-		"pauses hold until the resume":   (*service).verifyPauses,
+	verifyEach(t, d, restore, map[string]func(*service){
+		"pauses hold until the resume":   func(s *service) { s.verifyPauses(samples) },
 		"canceled and erased messages":   (*service).verifyCanceled,
 		"each tick is published once":    (*service).verifyTicks,
 		"each hook commits once":         (*service).verifyHooks,
@@ -28,7 +28,26 @@ func Verify(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
 		"first copy, purge, then replay": func(s *service) { s.verifyReplay(slices.Min) },
 		"last copy, purge, then replay":  func(s *service) { s.verifyReplay(slices.Max) },
 		"redelivery, purge, then replay": (*service).verifyRedelivery,
-	} {
+	})
+}
+
+// VerifyD3c424f8 is like [Verify], for release d3c424f8. That release stores a resent message only once.
+func VerifyD3c424f8(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
+	// It also leaves the key of an erased dead message free for a correction.
+	keyReserved := where(func(s sample) bool { return !s.in(erasedDead) })
+	verifyEach(t, d, restore, map[string]func(*service){
+		"pauses hold until the resume":   func(s *service) { s.verifyPauses(keyReserved) },
+		"canceled and erased messages":   (*service).verifyCanceled,
+		"each tick is published once":    (*service).verifyTicks,
+		"each hook commits once":         (*service).verifyHooks,
+		"erase reaches every copy":       (*service).verifyErase,
+		"purge, then replay":             (*service).verifyPurge,
+		"redelivery, purge, then replay": (*service).verifySupersededRetries,
+	})
+}
+
+func verifyEach(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB, checks map[string]func(*service)) {
+	for name, verify := range checks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			verify(newService(t.Context(), t, restore(t), d))
@@ -36,7 +55,8 @@ func Verify(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
 	}
 }
 
-func (s *service) verifyPauses() {
+// verifyPauses also sends the samples in keyReserved under new IDs, if they have keys.
+func (s *service) verifyPauses(keyReserved []sample) {
 	pauses, err := s.in.Pauses(s.ctx)
 	require.NoError(s.t, err)
 	var paused []string
@@ -61,7 +81,7 @@ func (s *service) verifyPauses() {
 		s.drain(handlers...)
 		s.send("third", samples...)
 		// The canceled retry and the erased dead message have confirmed keys, like the processed messages.
-		for _, sample := range where(func(s sample) bool { return s.key != "" }) {
+		for _, sample := range where(func(s sample) bool { return s.key != "" && slices.Contains(keyReserved, s) }) {
 			sample.id = "new ID of " + sample.messageID()
 			s.send("third", sample)
 		}
@@ -170,6 +190,17 @@ func (s *service) verifyReplay(choose func([]int64) int64) {
 func (s *service) verifyRedelivery() {
 	s.resume(pausedHandlers...)
 	s.redeliver(inState(dead, retrying))
+	s.purgeAndReplay()
+}
+
+// verifySupersededRetries is like verifyRedelivery, for retries that are stored under their real IDs. A redelivery
+// supersedes them. RetryAllNow then skips their rows, so the test ends their backoff after the purge.
+func (s *service) verifySupersededRetries() {
+	s.resume(pausedHandlers...)
+	s.run(func() { s.send("third", inState(dead, retrying)...) })
+	s.expireDeduplication()
+	_, err := s.db.ExecContext(s.ctx, `UPDATE inbox_stored SET due_at = (SELECT min(recorded_at) FROM inbox_messages) WHERE state = 'accepted'`)
+	require.NoError(s.t, err)
 	s.purgeAndReplay()
 }
 

@@ -5,13 +5,17 @@
 //	go run ./tests/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
 //
 // With -backlog it stores the messages of package backlog instead. To regenerate ../testdata/20a0752, copy tests/compat into a
-// checkout of that release, delete fill/controls.go, and run:
+// checkout of that release, delete fill/controls.go and fill/identities.go, and run:
 //
 //	go run ./tests/compat/fill -backlog sqlite > sqlite.sql
 //	go run ./tests/compat/fill -backlog postgres://… > postgres.sql
 //	go run ./tests/compat/fill/*.go -backlog 'USER@tcp(HOST:PORT)/DATABASE' > mariadb.sql   # needs mariadb-dump
 //
-// With -controls it stores the messages of package controls. Regenerate ../testdata/f43aed7 in the same way.
+// With -controls it stores the messages of package controls. Regenerate ../testdata/f43aed7 in the same way,
+// but keep fill/controls.go.
+//
+// With -identities it stores the messages of package identities. ../testdata/d3c424f8 has a directory for each of the three
+// flags. To regenerate them, delete only identities/verify*.go.
 package main
 
 import (
@@ -47,8 +51,11 @@ import (
 // dumpMariaDB is set by mariadb.go.
 var dumpMariaDB func(dsn string) error
 
-// fillControls is set by controls.go.
-var fillControls func(t require.TestingT, db *sql.DB, d dialect.Dialect)
+// fillControls and fillIdentities are set by controls.go and identities.go.
+var fillControls, fillIdentities func(t require.TestingT, db *sql.DB, d dialect.Dialect)
+
+// replaceHostName is set by identities.go. The fills store no host name in earlier releases.
+var replaceHostName = func(require.TestingT, *sql.DB) {}
 
 // fatal exits when an assertion fails.
 type fatal struct{}
@@ -59,16 +66,17 @@ func (fatal) FailNow()                          { os.Exit(1) }
 func main() {
 	withBacklog := flag.Bool("backlog", false, "store retrying, blocked, dead and edited messages through a router")
 	withControls := flag.Bool("controls", false, "store paused, canceled, erased, recurring and compensated messages through a router")
+	withIdentities := flag.Bool("identities", false, "store reused IDs, split messages and provisional keys through a router")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		log.Fatal("usage: fill [-backlog|-controls] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
+		log.Fatal("usage: fill [-backlog|-controls|-identities] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
 	}
-	if err := run(flag.Arg(0), *withBacklog, *withControls); err != nil {
+	if err := run(flag.Arg(0), *withBacklog, *withControls, *withIdentities); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(where string, withBacklog, withControls bool) error {
+func run(where string, withBacklog, withControls, withIdentities bool) error {
 	driver, dsn, d := "postgres", where, dialect.Postgres
 	if where == "sqlite" {
 		dir, err := os.MkdirTemp("", "fill")
@@ -101,11 +109,14 @@ func run(where string, withBacklog, withControls bool) error {
 		backlog.Fill(fatal{}, work)
 	case withControls:
 		fillControls(fatal{}, db, d)
+	case withIdentities:
+		fillIdentities(fatal{}, db, d)
 	default:
 		if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
 			return err
 		}
 	}
+	replaceHostName(fatal{}, db)
 	if where == "sqlite" {
 		return dumpSQLite(db)
 	}

@@ -1,0 +1,27 @@
+package mysql_test
+
+import (
+	"database/sql"
+	"testing"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/tests/compat/backlog"
+	"github.com/watermill-inbox/watermill-inbox/tests/compat/controls"
+	"github.com/watermill-inbox/watermill-inbox/tests/compat/identities"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// D3: every message that release d3c424f8 stored is delivered whole and takes effect once. That includes
+// reused IDs, second payloads and split messages.
+func TestD3_DatabasesOfReleaseD3c424f8(t *testing.T) {
+	d := dialect.MySQL
+	t.Run("backlog", func(t *testing.T) {
+		backlog.Verify(t, uow.New(uow.SQL(restoreDump(t, "d3c424f8/backlog")), d), backlog.Current)
+	})
+	t.Run("controls", func(t *testing.T) {
+		controls.VerifyD3c424f8(t, d, func(t *testing.T) *sql.DB { return restoreDump(t, "d3c424f8/controls") })
+	})
+	t.Run("identities", func(t *testing.T) {
+		identities.Verify(t, d, func(t *testing.T) *sql.DB { return restoreDump(t, "d3c424f8/identities") })
+	})
+}
