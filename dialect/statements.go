@@ -134,6 +134,9 @@ var known = map[string]contents{
 	"find.sql": {
 		mayLack:  true,
 		required: "find_message find_holder find_former_holder find_staged find_staged_key",
+		// Custom dialects written for earlier releases lack these two. Without them, a "reused-" row is
+		// found and erased only by its own ID.
+		optional: []string{"reused_queues", "find_reused"},
 	},
 	// Custom dialects written for earlier releases lack extend_grace.
 	"failures.sql": {mayLack: true, required: "dead_errors failing_errors refused", optional: []string{"extend_grace"}},
@@ -175,7 +178,7 @@ var known = map[string]contents{
 	// The following files need the tables of migration 3. For "available", see package optional.
 	"pause.sql":         {mayLack: true, required: "pause resume pauses", optional: []string{"available"}},
 	"inbox_cancel.sql":  {mayLack: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: ofInboxCancel},
-	"inbox_erase.sql":   {mayLack: true, required: "scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: []string{"available", "payload"}},
+	"inbox_erase.sql":   {mayLack: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: []string{"available", "payload"}},
 	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest", "lock_published", "unpublish"}},
 	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock", "payloads"}},
 	"recurring.sql":     {mayLack: true, required: "progress start advance", optional: []string{"available"}},

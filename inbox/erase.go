@@ -15,7 +15,8 @@ import (
 type Erasure struct {
 	// MessageID selects the messages with this ID. The inbox generates an ID for a message whose own ID
 	// is invalid or was changed by a middleware. An erasure by ID uses indexes. It also finds a leased
-	// handler's message during its first delivery, but cannot undo its external effects.
+	// handler's message during its first delivery, but cannot undo its external effects. It includes the
+	// "reused-" rows that hold other payloads with this ID.
 	MessageID string
 	// Tenant selects the messages of this tenant. The original of an edited message has the tenant that
 	// the message had at the time of the edit. A broker's message is also selected if its consumer has
@@ -56,4 +57,9 @@ type EraseResult struct {
 	Canceled int
 	// Errors is the number of error texts that were stored apart from their messages.
 	Errors int
+	// Unattributed is the number of messages that were not erased because their tenant is unknown.
+	// They are stored broker messages, unfinished or dead, that have no tenant and have not passed the
+	// application's middlewares, which can set one. Repeat the erasure after they have run, or erase
+	// them by ID. Only the inbox counts them, and only if [Erasure.MessageID] is empty.
+	Unattributed int `json:",omitempty"`
 }

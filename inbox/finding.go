@@ -3,13 +3,15 @@ package inbox
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 )
 
 // Lookup selects the message that a store's Find method searches for. Set either MessageID or
 // IdempotencyKey.
 type Lookup struct {
-	// MessageID selects the message with this ID.
+	// MessageID selects the message with this ID. The inbox also reports the "reused-" rows that hold
+	// other payloads with this ID. Their [Finding.MessageID] differs from it.
 	MessageID string
 	// IdempotencyKey and Tenant select the first message that used this idempotency key within the
 	// tenant.
@@ -153,11 +155,21 @@ func (f Finding) StateName() string {
 // String describes the finding in one sentence, with times in UTC. The sentence starts with
 // [Finding.StateName]. Row numbers are written as #17.
 func (f Finding) String() string {
+	text := f.describe()
 	if f.Erased {
-		return f.describe() + "; its data was erased"
+		text += "; its data was erased"
 	}
-	return f.describe()
+	if f.Consumer != "" && reusedID.MatchString(f.MessageID) {
+		text += "; this is " + f.MessageID + ", a separate payload that arrived with the ID of another message"
+		if f.State == StateDead {
+			text += ", so a replay may repeat that message's effect"
+		}
+	}
+	return text
 }
+
+// reusedID matches the IDs that package internal/identity generates for a reused message ID.
+var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
 
 func (f Finding) describe() string {
 	switch f.State {

@@ -31,6 +31,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 			return progress.result(err)
 		}
 	}
+	progress.total.Unattributed = m.unattributed(ctx, e, others)
 	for began := time.Now(); ; timeutil.Sleep(ctx, poll) {
 		if err := m.eraseUnlocked(ctx, e, others, &progress); err != nil || len(others) == 0 {
 			return progress.result(err)
@@ -67,12 +68,23 @@ func (m *Memory) eraseUnlocked(ctx context.Context, e inbox.Erasure, ids map[ide
 
 // erasable returns the messages that have the erasure's consumer and message ID.
 func (m *Memory) erasable(e inbox.Erasure) map[identity]bool {
+	found := m.selectMessages(e.Consumer, func(id string) bool { return coversID(e, id) })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, id := range m.copiesOfID(e.Consumer, e.MessageID) {
+		found[id] = true
+	}
+	return found
+}
+
+// selectMessages returns the messages whose ID is selected. An empty consumer selects all consumers.
+func (m *Memory) selectMessages(consumer string, selected func(id string) bool) map[identity]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	found := map[identity]bool{}
-	add := func(consumer, id string) {
-		if (e.Consumer == "" || e.Consumer == consumer) && (e.MessageID == "" || e.MessageID == id) {
-			found[identities(inbox.Key{Consumer: consumer, MessageID: id})[0]] = true
+	add := func(owner, id string) {
+		if (consumer == "" || consumer == owner) && selected(id) {
+			found[identities(inbox.Key{Consumer: owner, MessageID: id})[0]] = true
 		}
 	}
 	for _, row := range m.rows {
@@ -90,10 +102,26 @@ func (m *Memory) erasable(e inbox.Erasure) map[identity]bool {
 	for _, row := range m.edited {
 		add(row.Consumer, row.Envelope.Message.UUID)
 	}
-	for _, id := range m.copiesOfID(e.Consumer, e.MessageID) {
-		found[id] = true
-	}
 	return found
+}
+
+// unattributed returns [inbox.EraseResult.Unattributed] for the given messages.
+func (m *Memory) unattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (n int) {
+	if e.MessageID != "" {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id := range ids {
+		r, row := m.retryingOrDead(id), m.rows[id]
+		if r == nil || r.key.Tenant != "" || !mayHaveTenant(r.origin) || row != nil && row.owner == nil {
+			continue
+		}
+		if _, plan, _ := m.planErasure(ctx, e, id); plan.isEmpty() { // Erase reports the error when it plans again
+			n++
+		}
+	}
+	return n
 }
 
 // eraseOwn arranges that a message of the calling handler is erased when it is finished.

@@ -23,9 +23,11 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	if opts, _ := delivery.StoreOptionsIn[delivery.FindOptions](ctx); opts.FailureCountOnly {
 		return findFailureCount(ctx, m, l)
 	}
-	named := []holder{{l.Consumer, l.MessageID}}
+	var named []holder
 	if l.MessageID == "" {
 		named = m.holders(l)
+	} else {
+		named = slices.Insert(m.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, holder{l.Consumer, l.MessageID})
 	}
 	for _, message := range named {
 		rows, err := m.facts(ctx, message.id)

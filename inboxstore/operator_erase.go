@@ -38,7 +38,8 @@ const erasePage = 600
 //
 // Erase uses a short transaction for each message. After an error, the result counts the completed
 // work, and it is safe to call Erase again. An erasure by tenant reads all stored messages. It
-// cannot find a message that was stored without a tenant.
+// cannot find a message that was stored without a tenant; see [inbox.EraseResult.Unattributed]. An
+// erasure by ID includes the "reused-" rows of that ID; see [Store.Find].
 //
 // A handler or dead hook can call Erase with its context. The transaction that finishes its message
 // then erases that message. Erase uses the transaction of ctx for other messages only if that
@@ -67,6 +68,8 @@ type eraser struct {
 	caller  caller
 	seen    map[holder]bool // a message can have rows in several places
 	blocked []lockedMessage
+
+	unattributed map[holder]bool // see inbox.EraseResult
 
 	sources    erasure.Sources // the outbox messages whose copies are erased too
 	unverified []erasure.Message
@@ -110,7 +113,11 @@ func (r *eraser) others(ctx context.Context) error {
 	if r.erasure.MessageID != "" {
 		return r.byID(ctx)
 	}
-	for _, statement := range []string{"scan_stored", "scan_failures", "scan_attempts"} {
+	stored := "scan_messages"
+	if queries, _ := r.store.work.Dialect().Load("inbox_erase.sql"); queries[stored] == "" { // the scan reports an error of Load
+		stored = "scan_stored"
+	}
+	for _, statement := range []string{stored, "scan_failures", "scan_attempts"} {
 		if err := r.eraseScanned(ctx, statement); err != nil {
 			return err
 		}
@@ -169,7 +176,25 @@ func (r *eraser) byID(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.copies(ctx)
+	if err := r.copies(ctx); err != nil {
+		return err
+	}
+	return r.reused(ctx)
+}
+
+// reused erases the "reused-" rows that hold other payloads with the message's ID.
+func (r *eraser) reused(ctx context.Context) error {
+	var found []holder
+	err := r.store.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
+		found, err = r.store.reusedOf(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
+		return err
+	}, uow.ReadOnly())
+	for _, m := range found {
+		if err == nil {
+			err = r.message(ctx, m)
+		}
+	}
+	return err
 }
 
 // copies erases the rows that hold the message under an ID with a digest.
@@ -227,19 +252,27 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 	type scanned struct {
 		holder
 		seq, selected int64
+		metadata      *string // set for an unfinished message without a tenant
 	}
 	for last := (scanned{seq: math.MinInt64}); ; {
 		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePage}
-		if statement == "scan_stored" {
+		if statement == "scan_messages" || statement == "scan_stored" {
 			args = []any{r.erasure.Tenant, last.seq, erasePage}
 		}
 		page, err := optional.Query(ctx, r.store.optional.erase, statement, args, func(rows uow.Rows) (row scanned, err error) {
-			err = rows.Scan(&row.seq, &row.consumer, &row.id, &row.selected)
+			dest := []any{&row.seq, &row.consumer, &row.id, &row.selected}
+			if statement == "scan_messages" {
+				dest = append(dest, &row.metadata)
+			}
+			err = rows.Scan(dest...)
 			return row, err
 		})
 		for _, row := range page {
 			if last = row; row.selected != 0 || r.sourceOf(row.id) != nil {
 				selected = append(selected, row.holder)
+			}
+			if row.metadata != nil {
+				r.noteTenantless(row.consumer, row.id, *row.metadata)
 			}
 		}
 		if err != nil || len(page) < erasePage {
@@ -248,10 +281,23 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 	}
 }
 
+// noteTenantless records an unfinished row without a tenant, if its message may have one.
+func (r *eraser) noteTenantless(queue, id, metadata string) {
+	m := holder{rowformat.Consumer(queue), id}
+	if _, origin := rowformat.Parse(queue, id, nil, metadata); mayHaveTenant(origin) && r.isOther(m) {
+		r.unattributed[m] = true
+	}
+}
+
+// isOther reports whether m has the erasure's consumer, and does not belong to the calling handler.
+func (r *eraser) isOther(m holder) bool {
+	return (r.erasure.Consumer == "" || r.erasure.Consumer == m.consumer) && !slices.Contains(r.caller.own, m)
+}
+
 // message erases a message that a scan has found, unless it belongs to the calling handler.
 func (r *eraser) message(ctx context.Context, m holder) error {
 	e := r.erasure
-	if r.seen[m] || m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker || e.Consumer != "" && e.Consumer != m.consumer || slices.Contains(r.caller.own, m) {
+	if r.seen[m] || m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker || !r.isOther(m) {
 		return nil
 	}
 	r.seen[m] = true
@@ -318,6 +364,9 @@ func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wa
 			return s.withLockWait(ctx, tx.cancel, wait, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
 		}, eraseOption(e))
 	})
+	if !plan.isEmpty() { // another row, an attempt or an outbox message has shown the tenant
+		delete(r.unattributed, m)
+	}
 	return plan, err
 }
 
@@ -341,8 +390,9 @@ func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sour
 	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return inbox.EraseResult{}, nil, err
 	}
-	run := &eraser{store: s, erasure: e, sources: sources, caller: callerOf(ctx, s.work, e), seen: map[holder]bool{}}
+	run := &eraser{store: s, erasure: e, sources: sources, caller: callerOf(ctx, s.work, e), seen: map[holder]bool{}, unattributed: map[holder]bool{}}
 	result, err := run.result(run.all(ctx))
+	result.Unattributed = len(run.unattributed)
 	return result, run.unverified, err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -78,6 +79,15 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 
 func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
 
+// coversID reports whether e applies to a row with the given ID.
+func coversID(e inbox.Erasure, id string) bool {
+	return e.MessageID == "" || e.MessageID == id || ident.IsReusedOf(id, e.MessageID)
+}
+
+// mayHaveTenant reports whether the application's middlewares may still reveal the tenant of a row
+// that has none.
+func mayHaveTenant(origin rowformat.Origin) bool { return origin.Broker && !origin.KeyConfirmed }
+
 // eraseProgress sums the results of an erasure.
 type eraseProgress struct {
 	total  inbox.EraseResult
@@ -123,7 +133,7 @@ func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller
 	}
 	for _, key := range c.Keys() {
 		m := holder{key.Consumer, key.MessageID}
-		if (e.Consumer == "" || e.Consumer == m.consumer) && (e.MessageID == "" || e.MessageID == m.id) && !slices.Contains(c.own, m) {
+		if (e.Consumer == "" || e.Consumer == m.consumer) && coversID(e, m.id) && !slices.Contains(c.own, m) {
 			c.own = append(c.own, m)
 		}
 	}

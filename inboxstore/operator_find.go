@@ -23,6 +23,11 @@ type Lookup = inbox.Lookup
 //
 // A canceled message is reported as processed if the store cannot read the tables of migration 3.
 //
+// A lookup by message ID also lists the "reused-" rows that hold other payloads with that ID, up to
+// 100 for each consumer. They follow the message's own findings, and their [inbox.Finding.MessageID]
+// is the row's ID. Release d3c424f8 wrote such rows in another format. Find reports those only if
+// the message ID is the UUID, and only among a consumer's first 1,000 "reused-" rows, ordered by ID.
+//
 // A lookup by idempotency key returns, for each consumer, the processed, accepted or leased message
 // that has the key. If a consumer has none, Find searches its dead and retrying messages instead;
 // [inbox.Lookup.Latest] limits how many it scans.
@@ -38,11 +43,15 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	}
 	find := func(ctx context.Context) error {
 		found = nil
-		named := []holder{{l.Consumer, l.MessageID}}
+		var named []holder
 		if l.MessageID == "" {
-			if named, err = s.holders(ctx, l); err != nil {
-				return err
-			}
+			named, err = s.holders(ctx, l)
+		} else {
+			named, err = s.reusedOf(ctx, l.Consumer, l.MessageID, reusedListed)
+			named = slices.Insert(named, 0, holder{l.Consumer, l.MessageID})
+		}
+		if err != nil {
+			return err
 		}
 		for _, message := range named {
 			more, err := s.facts(ctx, message.id)

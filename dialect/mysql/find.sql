@@ -27,6 +27,34 @@ FROM {consumers_in inbox_failures FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = $1
 ORDER BY 2, 4;
 
+-- Returns the names of the queues that have a row with a "reused-" ID.
+-- name: reused_queues
+{whole} {select_deep} k.consumer FROM {queues}
+WHERE (SELECT 1 FROM {anew '' AS nothing} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id)
+       ON o.consumer >= CONCAT(k.consumer, a.nothing) AND o.consumer <= CONCAT(k.consumer, a.nothing)
+          AND o.message_id >= CONCAT('reused-0', a.nothing) AND o.message_id < CONCAT('reused-W', a.nothing) LIMIT 1) IS NOT NULL;
+
+-- Returns the "reused-" rows of one message in a queue. Columns: the row's ID, idempotency key and
+-- payload. The first query reads the message's range of IDs, and returns only the ID. The second
+-- returns candidates among the rows of release d3c424f8, which have no such range.
+--
+-- Arguments:
+--   $1  queue name
+--   $2  lowest ID of the message's range
+--   $3  ID after that range
+--   $4  maximum number of rows to return from that range
+--   $5  text that a candidate's metadata contains
+--   $6  number of rows to examine for candidates
+-- name: find_reused
+(SELECT message_id, '', NULL FROM inbox_stored FORCE INDEX (inbox_stored_id)
+ WHERE consumer = $1 AND message_id >= $2 AND message_id < $3 ORDER BY message_id LIMIT $4)
+UNION ALL
+SELECT o.message_id, COALESCE(o.idempotency_key, ''), o.payload FROM (
+    SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_id)
+    WHERE consumer = $1 AND message_id >= 'reused-0' AND message_id < 'reused-W' ORDER BY message_id LIMIT $6) AS g
+STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq
+WHERE (o.message_id < $2 OR o.message_id >= $3) AND INSTR(o.metadata, $5) > 0;
+
 -- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
 -- key.
 --

@@ -32,6 +32,34 @@ FROM {consumers_of inbox_failures} AS k CROSS JOIN LATERAL (
     SELECT * FROM inbox_failures WHERE consumer = k.consumer AND message_id = $1::text OFFSET 0) AS f
 ORDER BY 2, 4;
 
+-- Returns the names of the queues that have a row with a "reused-" ID.
+-- name: reused_queues
+SELECT k.consumer FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
+    SELECT FROM inbox_stored WHERE consumer = k.consumer AND {is_reused} ORDER BY message_id LIMIT 1) AS o;
+
+-- part: is_reused
+message_id >= 'reused-0' AND message_id < 'reused-W'
+
+-- Returns the "reused-" rows of one message in a queue. Columns: the row's ID, idempotency key and
+-- payload. The first query reads the message's range of IDs, and returns only the ID. The second
+-- returns candidates among the rows of release d3c424f8, which have no such range.
+--
+-- Arguments:
+--   $1  queue name
+--   $2  lowest ID of the message's range
+--   $3  ID after that range
+--   $4  maximum number of rows to return from that range
+--   $5  text that a candidate's metadata contains
+--   $6  number of rows to examine for candidates
+-- name: find_reused
+(SELECT message_id, '', NULL::bytea FROM inbox_stored
+ WHERE consumer = $1::text AND message_id >= $2::text AND message_id < $3::text ORDER BY message_id LIMIT $4::int)
+UNION ALL
+SELECT message_id, coalesce(idempotency_key, ''), payload FROM (
+    SELECT message_id, idempotency_key, payload, metadata FROM inbox_stored
+    WHERE consumer = $1::text AND {is_reused} ORDER BY message_id LIMIT $6::int) AS o
+WHERE (message_id < $2::text OR message_id >= $3::text) AND strpos(metadata, $5::text) > 0;
+
 -- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
 -- key.
 --

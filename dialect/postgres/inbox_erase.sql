@@ -9,11 +9,16 @@
 SELECT {readable inbox_stored_marks} AND {readable inbox_schema_attempts};
 
 -- Further arguments: $2 sequence number after which the page starts, $3 page size.
--- name: scan_stored
+--
+-- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
+-- inbox row, and is otherwise NULL. Custom dialects may have scan_stored instead, without that column.
+-- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
        CASE WHEN coalesce(nullif(o.tenant_id, ''), (
            SELECT m.tenant_id FROM inbox_messages AS m
-           WHERE m.consumer = split_part({owner o.consumer}, ' (as it was ', 1) AND m.message_id = o.message_id)) = $1::text THEN 1 ELSE 0 END
+           WHERE m.consumer = split_part({owner o.consumer}, ' (as it was ', 1) AND m.message_id = o.message_id)) = $1::text THEN 1 ELSE 0 END,
+       CASE WHEN o.state <> 'processed' AND o.tenant_id = ''
+                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END
 FROM inbox_stored AS o WHERE o.seq > $2::bigint ORDER BY o.seq LIMIT $3::int;
 
 -- Further arguments: $2 consumer and $3 message ID after which the page starts, $4 page size.

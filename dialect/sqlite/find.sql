@@ -42,6 +42,35 @@ SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
 FROM failing AS k CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND {selective f.message_id = ?1}
 ORDER BY 2, 4;
 
+-- Returns the names of the queues that have a row with a "reused-" ID.
+-- name: reused_queues
+WITH RECURSIVE {queues}
+SELECT q.name FROM queues AS q WHERE EXISTS (SELECT 1 FROM inbox_stored WHERE {selective consumer = q.name} AND {is_reused});
+
+-- part: is_reused
+message_id >= 'reused-0' AND message_id < 'reused-W'
+
+-- Returns the "reused-" rows of one message in a queue. Columns: the row's ID, idempotency key and
+-- payload. The first query reads the message's range of IDs, and returns only the ID. The second
+-- returns candidates among the rows of release d3c424f8, which have no such range.
+--
+-- Arguments:
+--   ?1  queue name
+--   ?2  lowest ID of the message's range
+--   ?3  ID after that range
+--   ?4  maximum number of rows to return from that range
+--   ?5  text that a candidate's metadata contains
+--   ?6  number of rows to examine for candidates
+-- name: find_reused
+SELECT message_id, '', NULL FROM (
+    SELECT message_id FROM inbox_stored WHERE {selective consumer = ?1} AND message_id >= ?2 AND message_id < ?3 ORDER BY message_id LIMIT ?4)
+UNION ALL
+SELECT message_id, coalesce(idempotency_key, ''), payload FROM (
+    SELECT message_id, idempotency_key,
+           CASE WHEN (message_id < ?2 OR message_id >= ?3) AND instr(CAST(metadata AS TEXT), ?5) > 0 THEN payload END AS payload
+    FROM inbox_stored WHERE {selective consumer = ?1} AND {is_reused} ORDER BY message_id LIMIT ?6)
+WHERE payload IS NOT NULL;
+
 -- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
 -- key.
 --

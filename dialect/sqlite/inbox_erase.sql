@@ -6,11 +6,16 @@
 -- and 1 if the row belongs to the tenant $1. A row without a tenant has the tenant of its inbox row.
 
 -- Further arguments: ?2 sequence number after which the page starts, ?3 page size.
--- name: scan_stored
+--
+-- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
+-- inbox row, and is otherwise NULL. Custom dialects may have scan_stored instead, without that column.
+-- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
        CASE WHEN coalesce(nullif(o.tenant_id, ''), (
            SELECT m.tenant_id FROM inbox_messages AS m
-           WHERE m.consumer = substr({owner o.consumer}, 1, instr(o.consumer || ' (as it was ', ' (as it was ') - 1) AND m.message_id = o.message_id)) = ?1 THEN 1 ELSE 0 END
+           WHERE m.consumer = substr({owner o.consumer}, 1, instr(o.consumer || ' (as it was ', ' (as it was ') - 1) AND m.message_id = o.message_id)) = ?1 THEN 1 ELSE 0 END,
+       CASE WHEN o.state <> 'processed' AND o.tenant_id = ''
+                 AND (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) IS NULL THEN o.metadata END
 FROM inbox_stored AS o WHERE {seq o} > ?2 ORDER BY o.seq LIMIT ?3;
 
 -- Further arguments: ?2 consumer and ?3 message ID after which the page starts, ?4 page size.

@@ -96,6 +96,7 @@ func (r *Result) eraseInbox(ctx context.Context, in Store, e inbox.Erasure, sour
 	r.Inbox.Messages += counts.Messages
 	r.Inbox.Canceled += counts.Canceled
 	r.Inbox.Errors += counts.Errors
+	r.Inbox.Unattributed = counts.Unattributed // each pass counts them all
 	slices.SortFunc(r.Unverified, func(a, b Message) int {
 		return cmp.Or(cmp.Compare(a.MessageID, b.MessageID), cmp.Compare(a.Consumer, b.Consumer))
 	})

@@ -21,6 +21,21 @@ func reusedID(key inbox.Key, payload []byte) string {
 	return from + digest(key.MessageID + "\x00" + key.IdempotencyKey + "\x00" + string(payload))[:halfDigest]
 }
 
+// FormerReusedID returns the ID under which release d3c424f8 stored a payload whose key belongs to
+// another message.
+func FormerReusedID(key inbox.Key, payload []byte) string {
+	return reusedPrefix + digest(key.MessageID+"\x00"+key.IdempotencyKey+"\x00"+string(payload))
+}
+
+// IsReusedOf reports whether rowID is a generated ID in the [ReusedRange] of id.
+func IsReusedOf(rowID, id string) bool {
+	if !reusedPattern.MatchString(rowID) {
+		return false
+	}
+	from, to := ReusedRange(id)
+	return from <= rowID && rowID < to
+}
+
 // ReusedRange returns the bounds of the IDs under which other payloads with the given ID are stored. The
 // upper bound is exclusive.
 func ReusedRange(id string) (from, to string) {

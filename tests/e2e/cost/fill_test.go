@@ -26,6 +26,7 @@ type kind struct {
 	failed      bool   // has an error, a failure record and a recorded attempt
 	retryQueue  bool   // came from a broker, and has no inbox row
 	marked      bool   // is canceled
+	reused      bool   // has a "reused-" ID
 	common      bool   // the neighbor has such messages too
 }
 
@@ -41,6 +42,7 @@ var (
 		{name: "processed", common: true, state: "done", due: past},
 		{name: "canceled", state: "done", due: past, marked: true},
 		{name: "dead", common: true, state: "dead", due: past, failed: true},
+		{name: "reused", common: true, state: "dead", due: past, failed: true, reused: true},
 		{name: "running", state: "leased", due: past, leaseEnd: future, orderingKey: "CASE WHEN i % 2 = 0 THEN CONCAT(KEY, i) END"},
 		{name: "scheduled", state: "open", due: future},
 		{name: "scheduled-keyed", common: true, state: "open", due: future, orderingKey: "CONCAT(KEY, i)"},
@@ -77,7 +79,12 @@ func (f *fixture) grow(kinds []kind, n int, owners ...owner) {
 	}
 }
 
-func idPrefix(k kind, o owner) string { return o.topic + "-" + k.name + "-" }
+func idPrefix(k kind, o owner) string {
+	if k.reused { // 20 digits follow
+		return "reused-" + fmt.Sprintf("%X", o.topic[:3])
+	}
+	return o.topic + "-" + k.name + "-"
+}
 
 // insert adds one message for each row of source.
 func (f *fixture) insert(k kind, o owner, prefix, source string) {

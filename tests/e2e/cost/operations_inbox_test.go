@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -181,6 +182,13 @@ var inboxOperations = []operation{
 		f.postpone(fromBroker(ctx), key, "")
 		equal(1, must(f.in.Erase(ctx, inbox.Erasure{MessageID: key.MessageID, DryRun: true})).Messages)
 		equal(1, must(f.in.Erase(ctx, inbox.Erasure{MessageID: key.MessageID})).Canceled)
+	}},
+	{"inbox: find and erase a reused ID", func(ctx context.Context, f *fixture) {
+		id := f.id()
+		from, _ := identity.ReusedRange(id)
+		check(f.in.Bury(ctx, dead(inbox.Key{Consumer: subject.consumer, MessageID: from + "0000000000000"})))
+		equal(1, len(must(f.in.Find(ctx, inbox.Lookup{MessageID: id}))))
+		equal(1, must(f.in.Erase(ctx, inbox.Erasure{MessageID: id})).Canceled)
 	}},
 	{"inbox: find a key without a limit", func(ctx context.Context, f *fixture) {
 		equal(0, len(must(f.in.Find(ctx, inbox.Lookup{IdempotencyKey: f.id()}))))

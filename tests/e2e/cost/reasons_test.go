@@ -66,6 +66,7 @@ var limits = map[string][]int{
 	"failures.sql failing_errors":      {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql refused":             {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"dead.sql failures":                {1000},
+	"find.sql find_reused":             {1000},
 	"purge.sql oldest_inbox":           {1000},
 	"console.sql inbox_overview":       {1001},
 	"console.sql outbox_overview":      {1001},
