@@ -32,26 +32,32 @@ const (
 )
 
 // count counts the messages that o applies to and returns the first few. If more is true, counting
-// stopped at a limit.
-func (c *console) count(ctx context.Context, o order) (n int, more bool, first []row, err error) {
+// stopped at a limit. reused is the number of "reused-" rows that a replay includes if they are
+// selected by number, and otherwise skips.
+func (c *console) count(ctx context.Context, o order) (n, reused int, more bool, first []row, err error) {
 	if len(o.Seqs) > 0 {
-		first, err = o.box.rows(ctx, o.Seqs[:min(len(o.Seqs), shown)])
+		seqs := o.Seqs
+		if o.Name != "replay" { // a replay must find every "reused-" row
+			seqs = seqs[:min(len(seqs), shown)]
+		}
+		first, err = o.box.rows(ctx, seqs)
 		first = o.applicable(first)
 		if n = len(o.Seqs); n <= shown {
 			n = len(first)
 		}
-		return n, false, first, err
+		return n, o.reusedIn(first...), false, first[:min(len(first), shown)], err
 	}
 	t, _ := tabOf(o.box, o.state)
 	began := time.Now()
 	err = c.walk(ctx, o.box, t, o.settled(), func(found []row, end place) (bool, error) {
-		rows := o.taken(found)
+		rows, skipped := o.withoutReused(o.taken(found))
+		reused += skipped
 		first = append(first, rows[:min(len(rows), shown-len(first))]...)
 		n += len(rows)
 		more = end != (place{})
 		return n < counted && (n == 0 || time.Since(began) < countTime), nil
 	})
-	return n, more, first, err
+	return n, reused, more, first, err
 }
 
 // confirm serves the confirmation page of an action.
@@ -77,11 +83,11 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	if o.Last == 0 && len(o.Seqs) == 0 {
 		o.Last, err = o.box.last(ctx)
 	}
-	var n int
+	var n, reused int
 	var more bool
 	var first []row
 	if err == nil {
-		n, more, first, err = c.count(ctx, o)
+		n, reused, more, first, err = c.count(ctx, o)
 	}
 	if err != nil {
 		c.failed(ctx, w, r, a, err)
@@ -103,7 +109,7 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	}
 	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "Tab": t, "Cut": cut && len(o.Seqs) == 0,
-		"Unchanged": none.Unchanged,
+		"Unchanged": none.Unchanged, "Reused": reused,
 	})
 }
 
@@ -159,6 +165,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		status, why = problem(err)
 	}
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
+	o.Skipped += did.Skipped
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why,
 		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
@@ -224,8 +231,10 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 	err = c.walk(ctx, o.box, t, o.settled(), func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return seen[r.Seq] })
 		for len(rest) > 0 {
-			rows := rest[:min(len(rest), chunk)]
-			rest = rest[len(rows):]
+			passed := rest[:min(len(rest), chunk)]
+			rest = rest[len(passed):]
+			rows, skipped := o.withoutReused(passed)
+			all.Skipped += skipped
 			all.name(rows)
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
@@ -235,7 +244,7 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 				return false, err
 			}
 			if len(rest) > 0 && time.Now().After(until) {
-				all.next = rows[len(rows)-1].place()
+				all.next = passed[len(passed)-1].place()
 				return false, nil
 			}
 		}

@@ -82,8 +82,11 @@ func (all erasures) FirstUnverified() []erasing.Message {
 
 // Empty reports whether nothing was found.
 func (all erasures) Empty() bool {
-	return !slices.ContainsFunc(all.Boxes, func(e erased) bool { return e.EraseResult != inbox.EraseResult{} })
+	return !slices.ContainsFunc(all.Boxes, func(e erased) bool { return e.Messages+e.Canceled+e.Errors > 0 })
 }
+
+// Unattributed returns the number of inbox messages that were skipped because their tenant is unknown.
+func (all erasures) Unattributed() int { return cmp.Or(all.Inbox, &erasing.Box{}).Unattributed }
 
 // eraseForm serves the page that asks for a message ID or a tenant. It runs no query.
 func (c *console) eraseForm(w http.ResponseWriter, r *http.Request, a Access) {

@@ -76,7 +76,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			counts[state] = n.String()
 		}
 		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
-			"Box": b.name, "Tabs": tabsWith(b, t), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": c.offered(b, t, a),
+			"Box": b.name, "Tabs": tabsWith(b, t), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": confirmReused(c.offered(b, t, a), p.Rows...),
 			"Counts": counts, "Previews": previews, "Pauses": c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
 		})
 	}

@@ -62,7 +62,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		}
 		t, _ := tabOf(b, d.Standing())
 		actions := slices.DeleteFunc(c.offered(b, t, a), func(does action) bool { return !does.applies(d) })
-		data := map[string]any{"Self": fmt.Sprintf("%s/%d", b.name, d.Seq), "Box": b.name, "Message": d, "Findings": found, "Actions": actions, "Raw": c.cfg.Payload == nil}
+		data := map[string]any{"Self": fmt.Sprintf("%s/%d", b.name, d.Seq), "Box": b.name, "Message": d, "Findings": found, "Actions": confirmReused(actions, d.row), "Raw": c.cfg.Payload == nil}
 		data["State"] = d.label(found)
 		if erase(a) && !d.Erased {
 			data["Erasure"] = erasureOf(d)

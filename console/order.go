@@ -16,13 +16,14 @@ import (
 // order is a request to apply an action to a set of messages.
 type order struct {
 	action
-	box    *box
-	filter filter
-	Seqs   []int64   // the selected messages; if empty, all that match the filter
-	At     time.Time // when confirmation was requested; messages that die later are excluded
-	Last   int64     // the highest message number at that time, or 0 if unknown
-	Asked  int       // messages attempted so far, across continued requests
-	Ended  int
+	box     *box
+	filter  filter
+	Seqs    []int64   // the selected messages; if empty, all that match the filter
+	At      time.Time // when confirmation was requested; messages that die later are excluded
+	Last    int64     // the highest message number at that time, or 0 if unknown
+	Asked   int       // messages attempted so far, across continued requests
+	Ended   int
+	Skipped int // "reused-" rows skipped so far
 }
 
 func (c *console) parseOrder(v url.Values) (o order, err error) {
@@ -64,6 +65,7 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	}
 	o.Asked, _ = strconv.Atoi(v.Get("asked")) // only displayed, so an invalid value can be 0
 	o.Ended, _ = strconv.Atoi(v.Get("changed"))
+	o.Skipped, _ = strconv.Atoi(v.Get("skipped"))
 	return o, nil
 }
 

@@ -82,7 +82,7 @@ func (c *console) actualState(ctx context.Context, b *box, d detail) string {
 	// If the lookup fails, the row's own state is still worth reporting.
 	found, _ := c.cfg.Inbox.Find(ctx, inbox.Lookup{MessageID: d.MessageID, Consumer: d.Consumer()})
 	for _, f := range found {
-		if f.State == inbox.StateHandled || f.State == inbox.StateRunning {
+		if f.MessageID == d.MessageID && (f.State == inbox.StateHandled || f.State == inbox.StateRunning) { // not a "reused-" row of the message
 			return f.StateName()
 		}
 	}

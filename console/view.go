@@ -25,7 +25,7 @@ var templates = func() map[string]*template.Template {
 
 var functions = template.FuncMap{
 	"text": text, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "json": asJSON, "bytes": size, "sentence": sentence, "boxof": boxOf,
-	"state": inbox.Finding.StateName, "failure": msgstate.DisplayError,
+	"state": inbox.Finding.StateName, "failure": msgstate.DisplayError, "reusedRisk": func() string { return msgstate.ReusedRisk },
 }
 
 // text sanitizes stored data for display. It replaces invalid UTF-8, bidirectional controls, and

@@ -118,7 +118,7 @@ func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, 
 // may have meant that message.
 func (t target) rejectIfAlsoID(ctx context.Context, store controls) error {
 	number := strconv.FormatInt(t.seq, 10)
-	found, err := store.Find(ctx, inbox.Lookup{MessageID: number})
+	found, err := findOwn(ctx, store, inbox.Lookup{MessageID: number})
 	switch {
 	case err != nil || len(found) == 0 || t.id == number:
 		return err
@@ -134,7 +134,7 @@ func (t *target) lookUp(ctx context.Context, store controls, prefer inbox.State)
 	if t.id == "" {
 		return nil, nil
 	}
-	found, err := store.Find(ctx, inbox.Lookup{MessageID: t.id})
+	found, err := findOwn(ctx, store, inbox.Lookup{MessageID: t.id})
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", t.label(), err)
 	}

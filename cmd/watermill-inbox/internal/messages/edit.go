@@ -137,6 +137,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 					return err
 				}
 			}
+			store.resend.warnOfReused(app, []rowStatus{status})
 			if err := app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
 				store.verb, seqs[0], output.Clean(msg.UUID, inbox.MaxID), describeEdit(edit, set, without), edit.By); err != nil {
 				return err

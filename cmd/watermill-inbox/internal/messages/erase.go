@@ -32,6 +32,8 @@ type erasedJSON struct {
 	Messages int `json:"messages"` // stored messages, except those that were already erased
 	Canceled int `json:"canceled"` // how many of them were unfinished or dead
 	Errors   int `json:"errors"`   // error texts that were stored apart from their messages
+
+	Unattributed int `json:"unattributed,omitempty"` // unfinished or dead inbox messages that were skipped because their tenant is unknown
 }
 
 func EraseCommand(app *cli.App) *cobra.Command {
@@ -48,7 +50,11 @@ Select the messages with --id, --tenant or both. With only --consumer, the outbo
 With only --topic, the inbox is not changed.
 
 --tenant also erases the inbox's copies of the tenant's outbox messages, unless only one of --consumer
-and --topic is set. It does not find other messages that were stored without a tenant.
+and --topic is set. It does not find other messages that were stored without a tenant. It counts
+the unfinished or dead inbox messages whose tenant is not yet known. Repeat the command after these
+have run, or erase them with --id.
+
+--id also erases the reused- rows that hold other payloads with that ID.
 
 Stop the producers of the messages first. It is safe to repeat the command. The result lists what it
 does not reach, such as the broker, logs and backups.
@@ -56,7 +62,7 @@ does not reach, such as the broker, logs and backups.
 The command erases the inbox first, and includes matching messages that arrive while the prompt is
 open. After an error, it prints the counts so far and exits with code 1. Run it again to finish. It
 also exits with code 1 if --id matches no message. A tenant without data is not an error. Neither
-are possible copies that the command skips.`,
+are possible copies and messages with an unknown tenant, which the command skips.`,
 		Example: cli.Examples(
 			"erase --tenant acme --dry-run", "Count the data of a tenant",
 			"erase --tenant acme", "Erase it",
@@ -137,7 +143,7 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 			return err
 		}
 		counted.DryRun = e.DryRun
-		if len(counted.Unverified) > 0 {
+		if len(counted.Unverified) > 0 || counted.unattributed() > 0 {
 			return counted.show(app)
 		}
 		return cmp.Or(counted.show(app), explainNoData(ctx, app, db, boxes, e))
@@ -206,11 +212,13 @@ func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []m
 func (r erasureJSON) total() (total erasedJSON) {
 	for _, j := range []*erasedJSON{r.Inbox, r.Outbox} {
 		if j != nil {
-			total = erasedJSON{total.Messages + j.Messages, total.Canceled + j.Canceled, total.Errors + j.Errors}
+			total = erasedJSON{Messages: total.Messages + j.Messages, Canceled: total.Canceled + j.Canceled, Errors: total.Errors + j.Errors}
 		}
 	}
 	return total
 }
+
+func (r erasureJSON) unattributed() int { return cmp.Or(r.Inbox, &erasedJSON{}).Unattributed }
 
 // lines describes the result of each box.
 func (r erasureJSON) lines() (lines []string) {
@@ -227,6 +235,9 @@ func (r erasureJSON) lines() (lines []string) {
 	}
 	add("inbox", r.Inbox)
 	add("outbox", r.Outbox)
+	if n := r.unattributed(); n > 0 {
+		lines = append(lines, "not erased: "+pluralize(n, "unfinished or dead inbox messages")+" whose tenant is unknown")
+	}
 	return lines
 }
 
@@ -234,6 +245,10 @@ func (r erasureJSON) show(app *cli.App) error {
 	if n := len(r.Unverified); n > 0 {
 		app.Notef("WARNING: the erasure skips %s with the ID of one of the tenant's outbox messages, which may belong to another tenant. "+
 			"Check each message, and erase a copy with --id and --consumer, without --tenant.", pluralize(n, "inbox messages"))
+	}
+	if n := r.unattributed(); n > 0 {
+		app.Notef("WARNING: the erasure skips %s whose tenant is unknown until the service's middlewares have run. "+
+			"Repeat the erasure after these messages have run, or erase them with --id, without --tenant.", pluralize(n, "inbox messages"))
 	}
 	return app.Print(r, func(w io.Writer) {
 		for _, line := range r.lines() {

@@ -71,7 +71,10 @@ tenant and idempotency key. The skipped message leaves no record. Use --key and 
 earlier message.
 
 The original version of an edited message gets an additional line. Erased messages are marked, as
-they are in "outbox list" and "show".`,
+they are in "outbox list" and "show".
+
+A search by ID also lists the reused- rows that hold other payloads with that ID. Such a row may be a
+duplicate, so its replay may repeat the message's effect.`,
 		Example: cli.Examples(
 			"find 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1", "Show the state of a message",
 			"find --key order-4711 --tenant acme", "Find the first message with an idempotency key",

@@ -192,7 +192,7 @@ func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFil
 		if known[l] {
 			continue
 		}
-		found, err := db.Inbox.Find(ctx, l)
+		found, err := findOwn(ctx, db.Inbox, l)
 		if err != nil {
 			return nil, false, err
 		}

@@ -153,7 +153,7 @@ func current(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Fin
 	if l.Validate() != nil {
 		return row, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
-	found, err := db.Inbox.Find(ctx, l)
+	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
 		if f.Seq == row.Seq || f.Seq == 0 && row.State != inbox.StateEdited {
 			f.Seq, f.Topic = row.Seq, row.Topic

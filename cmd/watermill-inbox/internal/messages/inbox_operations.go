@@ -11,17 +11,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
 
 func inboxReplayCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "replay [NUMBER...]", "Deliver dead messages to their consumer again",
 		`Deliver dead messages to their consumer again. The running service handles them. Each message gets
-a new number, and its attempt count is reset.`, inboxReplay)
+a new number, and its attempt count is reset.
+
+A row whose ID starts with "reused-" holds a payload that arrived with the ID of another message, so
+its replay may repeat that message's effect. Filters and --all skip such rows, and report their count.
+To replay such a row, give its number.`, inboxReplay)
 }
 
 func inboxReplay(db *database.DB) operation {
 	return operation{
-		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true,
+		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true, guardsReused: true,
 		apply: db.Inbox.ReplayDead, page: deadPager(db), changedHint: pollingHint, pauseHint: pauseHint(db),
 		refusedHint: "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
 	}
@@ -61,7 +66,7 @@ func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
 		return convert(rows, func(row inboxstore.DeadRow) rowStatus {
-			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: stateDead, dead: true}
+			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: stateDead, dead: true, reused: msgstate.IsReused(row.Envelope.Message.UUID)}
 		}), err
 	}
 }

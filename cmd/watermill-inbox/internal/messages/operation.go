@@ -42,11 +42,14 @@ type operation struct {
 	pauseHint func(ctx context.Context, rows []rowStatus) string
 	// failedFlag is the value of --failed, or nil if the command does not have that flag.
 	failedFlag *bool
+	// guardsReused is true if the operation skips "reused-" rows unless they are selected by number.
+	guardsReused bool
 }
 
 func hasFailed(s rowStatus) bool { return s.failed }
 func isDead(s rowStatus) bool    { return s.state == stateDead }
 func isDelayed(s rowStatus) bool { return s.delayed }
+func isReused(s rowStatus) bool  { return s.reused }
 
 // hasDeadRow reports whether a row is stored as dead. Unlike isDead, it is true even if the broker
 // has since redelivered the message and it is now running or processed.
@@ -56,6 +59,7 @@ func hasDeadRow(s rowStatus) bool { return s.dead }
 type changedJSON struct {
 	Asked   int `json:"asked"` // number of selected messages
 	Changed int `json:"changed"`
+	Skipped int `json:"skipped,omitempty"` // reused- rows that a replay by filter left dead; not part of asked
 }
 
 // maxListed is the most message numbers that a prompt lists. If messages are selected by filter, it
@@ -76,9 +80,15 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 			selected = slices.DeleteFunc(selected, func(s rowStatus) bool { return !s.failed })
 		}
 	}
+	var total changedJSON
+	if len(seqs) == 0 {
+		selected, total.Skipped = o.skipReused(app, selected)
+	}
 	if len(selected) == 0 {
-		app.Notef("No %s messages match.", o.wanted)
-		return showChanged(app, o, changedJSON{})
+		if total.Skipped == 0 {
+			app.Notef("No %s messages match.", o.wanted)
+		}
+		return showChanged(app, o, total)
 	}
 	var accepted, skipped []rowStatus
 	for _, row := range selected {
@@ -92,7 +102,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if len(seqs) > 0 {
 		limit = len(selected)
 	}
-	total := changedJSON{Asked: len(selected)}
+	total.Asked = len(selected)
 	if len(accepted) == 0 {
 		o.reportSkipped(app, skipped, limit, "nothing was "+o.participle)
 		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails in the same way in every state
@@ -107,6 +117,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if o.warning != "" {
 		app.Notef("%s", o.warning)
 	}
+	o.warnOfReused(app, accepted)
 	if err := app.Confirm(ctx, o.action, describeRows(accepted)); err != nil {
 		return err
 	}
@@ -256,7 +267,11 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 
 func showChanged(app *cli.App, o operation, changed changedJSON) error {
 	return app.Print(changed, func(w io.Writer) {
-		output.Row(w, fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, "messages"), o.participle))
+		line := fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, "messages"), o.participle)
+		if changed.Skipped > 0 {
+			line += ", and " + pluralize(changed.Skipped, "reused- rows") + " skipped"
+		}
+		output.Row(w, line)
 	})
 }
 

@@ -49,6 +49,7 @@ type rowStatus struct {
 	// failed reports whether the row has a failed attempt since it was stored, replayed or requeued.
 	failed bool
 	erased bool
+	reused bool // the row is an inbox row with a "reused-" ID
 }
 
 // isHealthyAndDue reports whether a message in this state is unclaimed, is due, and has not failed.
@@ -157,7 +158,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	if err != nil || row.state == "" {
 		return s, err
 	}
-	s.consumer = rowformat.Consumer(row.queue)
+	s.consumer, s.reused = rowformat.Consumer(row.queue), msgstate.IsReused(row.messageID)
 	if row.state == "processed" {
 		s.state = stateProcessed
 		if _, original := rowformat.OriginalOwner(row.queue); original {
@@ -167,7 +168,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	}
 	var found []inbox.Finding
 	if l := (inbox.Lookup{MessageID: row.messageID, Consumer: rowformat.Consumer(row.queue)}); l.Validate() == nil {
-		if found, err = db.Inbox.Find(ctx, l); err != nil {
+		if found, err = findOwn(ctx, db.Inbox, l); err != nil {
 			return s, err
 		}
 	}
@@ -199,7 +200,7 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row storedRow)
 	if l.Validate() != nil {
 		return s, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
-	found, err := db.Inbox.Find(ctx, l)
+	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
 		if f.Seq == s.seq || f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.queue) {
 			if s.erased = f.Erased; f.State == inbox.StateCanceled {

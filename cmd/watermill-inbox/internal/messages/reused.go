@@ -1,0 +1,42 @@
+package messages
+
+import (
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+)
+
+// reusedRows returns the "reused-" rows among rows, if o treats them specially.
+func (o operation) reusedRows(rows []rowStatus) []rowStatus {
+	if !o.guardsReused {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(rows), func(row rowStatus) bool { return !isReused(row) })
+}
+
+// skipReused removes the "reused-" rows from a selection by filter, and reports them.
+func (o operation) skipReused(app *cli.App, rows []rowStatus) (rest []rowStatus, skipped int) {
+	reused := o.reusedRows(rows)
+	if len(reused) == 0 {
+		return rows, 0
+	}
+	app.Notef("Skipping %s with a reused- ID. %s Check each row, and then discard it or replay it by number.", describeRows(reused), msgstate.ReusedRisk)
+	return slices.DeleteFunc(rows, isReused), len(reused)
+}
+
+// warnOfReused warns before "reused-" rows are replayed by number.
+func (o operation) warnOfReused(app *cli.App, rows []rowStatus) {
+	if reused := o.reusedRows(rows); len(reused) > 0 {
+		app.Notef("WARNING: this replays %s with a reused- ID. %s", describeRows(reused), msgstate.ReusedRisk)
+	}
+}
+
+// findOwn looks up a message ID, and omits the "reused-" rows that Find lists with it. Their state
+// is not the message's state.
+func findOwn(ctx context.Context, store controls, l inbox.Lookup) ([]inbox.Finding, error) {
+	found, err := store.Find(ctx, l)
+	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != l.MessageID && msgstate.IsReused(f.MessageID) }), err
+}
