@@ -26,6 +26,7 @@ func Verify(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
 		"each payload takes effect once":  (*service).verifyEffects,
 		"the split mark keeps a message":  (*service).verifySplitMark,
 		"cancellations":                   (*service).verifyCancellations,
+		"reused- rows":                    (*service).verifyReused,
 		"outbox, heartbeats and schedule": func(s *service) { s.verifyHeartbeat(); s.verifyOutbox(); s.verifySchedule() },
 	} {
 		t.Run(name, func(t *testing.T) {
