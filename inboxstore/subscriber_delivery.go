@@ -299,14 +299,13 @@ func (d *deliveries) noteFence(held *claim, state *delivery.Delivery) {
 
 // Start implements [delivery.Starter].
 func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
-	store := c.store.lifecycle().(starter)
-	switch current, err := store.start(ctx, c); {
+	switch current, err := c.store.lifecycle().(starter).start(ctx, c); {
 	case err != nil:
 		return inbox.InFlight, err
 	case current:
 		return inbox.Fresh, nil
 	}
-	found, err := store.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+	found, err := c.find(ctx)
 	is := func(state inbox.State) bool {
 		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == state })
 	}
@@ -320,6 +319,12 @@ func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
 		err = nil
 	}
 	return inbox.InFlight, err
+}
+
+// find returns the findings of the claimed message, without those of other payloads with its ID.
+func (c *claim) find(ctx context.Context) ([]inbox.Finding, error) {
+	found, err := c.store.lifecycle().(starter).Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != c.key.MessageID }), err
 }
 
 // start waits while the database is unavailable, because an outage must not count against a message.

@@ -79,7 +79,7 @@ func (s *source) withoutObsolete(ctx context.Context, err error) error {
 func (c *claim) isObsolete(ctx context.Context) bool {
 	if !c.obsolete.Load() && !c.mayHaveExpired() {
 		// After an error, the lease is reported as lost.
-		found, _ := c.store.lifecycle().(starter).Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+		found, _ := c.find(ctx)
 		c.obsolete.Store(slices.ContainsFunc(found, func(f inbox.Finding) bool {
 			return f.State == inbox.StateCanceled || f.State == inbox.StateHandled && c.retry
 		}))
