@@ -46,7 +46,8 @@ type Envelope struct {
 	// DefaultDelayGenerator of delay.NewPublisher applies, if that publisher wraps [Store.Publisher] or
 	// was passed to AddHandler. A delay in a context applies to every message with that context, even
 	// without delay.NewPublisher. A message that was delayed before still has that metadata, so use
-	// delay.Message to delay it again.
+	// delay.Message to delay it again. If the delay that applies cannot be parsed, the envelope is
+	// invalid.
 	DueAt time.Time
 }
 

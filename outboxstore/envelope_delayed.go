@@ -51,7 +51,10 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 		e, changed = e.copy(), true
 		delay.Message(e.Message, d)
 	}
-	if !e.DueAt.IsZero() && !delayed(e.Message).IsZero() {
+	if e.DueAt.IsZero() {
+		return e, changed
+	}
+	if _, valid := parseDelay(e.Message); !valid || !delayed(e.Message).IsZero() { // validation rejects an invalid delay
 		e.DueAt, changed = time.Time{}, true
 	}
 	return e, changed
@@ -75,14 +78,28 @@ func (e *Envelope) dueAt() time.Time {
 	return delayed(e.Message)
 }
 
-func delayed(msg *message.Message) time.Time {
-	text, said := msg.Metadata[delayedUntil]
-	if !said {
-		return time.Time{}
+// parseDelay returns the due time in the metadata of msg, or the zero time if there is none.
+func parseDelay(msg *message.Message) (until time.Time, valid bool) {
+	text := strings.TrimSpace(msg.Metadata[delayedUntil])
+	if text == "" {
+		return time.Time{}, true
 	}
-	until, err := time.Parse(time.RFC3339, text)
+	// Unlike time.Parse, RFC 3339 allows lowercase letters and a space before the time.
+	until, err := time.Parse(time.RFC3339, strings.Replace(strings.ToUpper(text), " ", "T", 1))
+	if err != nil || until.UTC().Year() > 9999 {
+		return time.Time{}, false
+	}
+	return until, true
+}
+
+// delayed returns the due time of a validated message's delay, or the zero time if that has passed.
+func delayed(msg *message.Message) time.Time {
+	until, _ := parseDelay(msg)
+	if until.IsZero() {
+		return until
+	}
 	now := time.Now()
-	if err != nil || until.Year() > 9999 || !until.Add(time.Second).After(now) {
+	if !until.Add(time.Second).After(now) {
 		return time.Time{}
 	}
 	// Recover sub-second precision.

@@ -48,7 +48,7 @@ func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
 		assert.WithinDuration(t, time.Now().Add(90*time.Minute), row.Envelope.DueAt, time.Minute, name)
 		assert.NotEmpty(t, row.Envelope.Message.Metadata[delay.DelayedUntilKey], "Watermill's DelayOnError goes on from it")
 	}
-	for name, until := range map[string]string{"past": "2001-01-01T00:00:00Z", "no time": "tomorrow", "none": ""} {
+	for name, until := range map[string]string{"past": "2001-01-01T00:00:00Z", "none": ""} {
 		row := publish(func(_ context.Context, msg *message.Message) {
 			msg.Metadata = message.Metadata{delay.DelayedUntilKey: until, delay.DelayedForKey: "1h"}
 		})

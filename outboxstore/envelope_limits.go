@@ -115,6 +115,10 @@ func (l limits) faults(e *Envelope) (faults []error) {
 	if fault := metadataFault(e.Message.Metadata); fault != "" {
 		invalid("Message.Metadata %s", fault)
 	}
+	if _, valid := parseDelay(e.Message); !valid && e.DueAt.IsZero() {
+		invalid("Message.Metadata at key %q must be an RFC 3339 time with a time zone and a year up to 9999, got %q; correct the delay, or remove the key",
+			delayedUntil, inbox.Clean(e.Message.Metadata[delayedUntil], 64))
+	}
 	return faults
 }
 

@@ -107,5 +107,5 @@ func (m *Memory) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := m.Validate(); err != nil {
 		return err
 	}
-	return m.limits.check(envelopes)
+	return m.limits.check(withDelays(context.Background(), envelopes))
 }

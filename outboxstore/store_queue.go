@@ -124,5 +124,5 @@ func (s *Store) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.limits.check(envelopes)
+	return s.limits.check(withDelays(context.Background(), envelopes))
 }

@@ -115,7 +115,9 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 		p.Check(r.CatchUp < 0 || r.CatchUp > maxCatchUp, "%s.CatchUp must be between 1 and %d, got %d; use 0 for the default", field, maxCatchUp, r.CatchUp)
 		p.Check(r.Topic == "", "%s.Topic is empty; set the topic to which the messages are published", field)
 		if r.Topic != "" && problem == "" && c.Outbox != nil && c.Outbox.Validate() == nil {
-			err := c.envelopeChecker().CheckEnvelopes(outboxstore.Envelope{Topic: r.Topic, Message: s.Message(context.Background(), time.Now())})
+			// DueAt skips the check of a delay in Metadata, with which earlier releases start. Each tick reports it.
+			now := time.Now()
+			err := c.envelopeChecker().CheckEnvelopes(outboxstore.Envelope{Topic: r.Topic, Message: s.Message(context.Background(), now), DueAt: now})
 			p.Check(err != nil, "%s has an invalid Topic, Payload or Metadata: %w", field, err)
 		}
 	}

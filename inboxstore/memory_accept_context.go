@@ -1,0 +1,31 @@
+package inboxstore
+
+import (
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// withDelayOf returns the envelopes with the delay of ctx in their messages' contexts, so that it is
+// validated before the inbox rows are inserted. It does not modify its arguments.
+func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outboxstore.Envelope {
+	if _, ok := output.Delay(ctx); !ok {
+		return envelopes
+	}
+	envelopes = slices.Clone(envelopes)
+	for i, e := range envelopes {
+		if e.Message == nil {
+			continue
+		}
+		if _, own := output.Delay(e.Message.Context()); !own {
+			msg := e.Message.Copy()
+			msg.SetContext(ctx)
+			delivery.SetRowOptions(msg, delivery.RowOptionsOf(e.Message))
+			envelopes[i].Message = msg
+		}
+	}
+	return envelopes
+}

@@ -1,0 +1,67 @@
+package router_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/components/delay"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+func unreadableDelay() delay.Delay { return delay.Until(time.Unix(time.Now().UnixMilli(), 0)) }
+
+func acceptedBy(consumer string, msg *message.Message) inboxstore.Envelope {
+	return inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Topic: "in", Message: msg}}
+}
+
+// The due time of the message's inbox row must not hide its new delay.
+func TestC5_AcceptedMessageWithAnUnreadableNewDelayIsNotPublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
+			delay.Message(msg, unreadableDelay())
+			return message.Messages{msg}, nil
+		})
+		_, err := b.inbox.AcceptOwn(t.Context(), acceptedBy("h", message.NewMessage("1", nil)))
+		require.NoError(t, err)
+		require.Empty(t, b.outgoing(t))
+		require.Contains(t, b.log.String(), delay.DelayedUntilKey)
+	})
+}
+
+func TestC5_AcceptWritesNothingIfADelayIsUnreadable(t *testing.T) {
+	plain, delayed := t.Context(), delay.WithContext(t.Context(), unreadableDelay())
+	for name, c := range map[string]struct{ call, message context.Context }{"call": {delayed, plain}, "message": {plain, delayed}} {
+		t.Run(name, func(t *testing.T) {
+			b, valid := newBench(t), acceptedBy("a", message.NewMessage("1", nil))
+			valid.DueAt = time.Now()
+			require.NoError(t, b.cfg.UnitOfWork.Do(c.call, func(ctx context.Context) error {
+				_, err := b.inbox.Accept(ctx, valid, acceptedBy("a", message.NewMessageWithContext(c.message, "2", nil)))
+				require.ErrorIs(t, err, outboxstore.ErrInvalid)
+				return nil
+			}))
+			found, err := b.inbox.Find(t.Context(), inboxstore.Lookup{MessageID: "1"})
+			require.NoError(t, err)
+			require.Empty(t, found)
+		})
+	}
+}
+
+func TestUnreadableDelayOfARecurringMessageDoesNotFailStartup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t, func(c *router.Config) {
+			c.Recurring = []router.Recurring{{Name: "r", Cron: "* * * * *", Topic: "out", Metadata: message.Metadata{delay.DelayedUntilKey: "soon"}}}
+		})
+		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
+		time.Sleep(time.Second) // so that a tick precedes the shutdown
+		require.Empty(t, b.outgoing(t))
+		require.True(t, b.log.Has("error", delay.DelayedUntilKey), b.log)
+	})
+}
