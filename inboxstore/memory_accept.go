@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -23,7 +24,7 @@ func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	if _, err := m.work.Conn(ctx); err != nil {
 		return nil, err
 	}
-	return accept(ctx, m, envelopes)
+	return accept(ctx, m, withTenants(ctx, envelopes))
 }
 
 // AcceptOwn behaves like [Store.AcceptOwn].
@@ -210,7 +211,7 @@ func (m *Memory) keep(
 	for n, i := range fresh {
 		kept[n] = envelopes[i]
 	}
-	stored, err := m.queue(consumer).Append(ctx, kept...)
+	stored, err := m.queue(consumer).Append(delivery.WithoutTenant(ctx), kept...) // a handler can replay another tenant's message
 	if err != nil {
 		return err
 	}

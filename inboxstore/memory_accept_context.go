@@ -29,3 +29,15 @@ func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outbox
 	}
 	return envelopes
 }
+
+// withTenants returns the envelopes with the tenants that they inherit from a handler's message. A
+// [Store] does not need it, because its queue inserts the inbox rows too.
+func withTenants(ctx context.Context, envelopes []Envelope) []Envelope {
+	envelopes = slices.Clone(envelopes)
+	for i, e := range envelopes {
+		if e.Tenant == "" && e.IdempotencyKey == "" {
+			envelopes[i].Tenant = delivery.InheritedTenant(ctx, e.Message)
+		}
+	}
+	return envelopes
+}

@@ -132,9 +132,10 @@ func (t *batchTx) call(ctx context.Context) error {
 	keys := func() []inbox.Key { return keysOf(t.fresh) }
 	for i, m := range t.fresh {
 		// Each message keeps its own context values, such as a tenant set by a middleware.
-		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(t.slot.Carry(m.ctx), ctx)), Keys: keys})
+		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(t.slot.Carry(withTenant(m.ctx, m.key)), ctx)), Keys: keys})
 		messages[i], contexts[i] = m.msg, m.msg.Context()
 	}
+	ctx = delivery.WithTenant(ctx, commonTenant(t.fresh))
 	var produced []*message.Message
 	if produced, handlerErr = t.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
 		for i, m := range t.fresh {
@@ -145,6 +146,15 @@ func (t *batchTx) call(ctx context.Context) error {
 		handlerErr = stage(ctx, t.b.cfg.Outbox, produced)
 	}
 	return handlerErr
+}
+
+// commonTenant returns the tenant of the members, or "" if they have different tenants.
+func commonTenant(members []*member) string {
+	tenant := members[0].key.Tenant
+	if slices.ContainsFunc(members, func(m *member) bool { return m.key.Tenant != tenant }) {
+		return ""
+	}
+	return tenant
 }
 
 func claimsOf(members []*member) map[string]inbox.Claim {

@@ -159,6 +159,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 		}
 		return nil, inFlightError{inbox.ErrInFlight, i.patience()}
 	}
+	msg.SetContext(withTenant(ctx, key))
 	h := &handling{inboxMiddleware: i, ctx: ctx, key: key, began: began, err: errUnfinished}
 	return h.run(msg, next)
 }

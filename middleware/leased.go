@@ -138,6 +138,8 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxHold), l.cfg.UnitOfWork.Closing)
 		return nil, inbox.ErrInFlight
 	}
+	defer msg.SetContext(msg.Context())
+	msg.SetContext(withTenant(msg.Context(), key))
 	return h.run(msg, next)
 }
 

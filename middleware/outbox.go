@@ -6,6 +6,8 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
 )
 
@@ -53,6 +55,14 @@ func RefuseOutput(next message.HandlerFunc) message.HandlerFunc {
 		}
 		return produced, err
 	}
+}
+
+// withTenant returns the context for a run of the message with key. Outgoing messages inherit its tenant.
+func withTenant(ctx context.Context, key inbox.Key) context.Context {
+	if key.Tenant == "" {
+		return ctx
+	}
+	return delivery.WithTenant(ctx, key.Tenant)
 }
 
 func stage(ctx context.Context, outbox Stager, produced []*message.Message) error {

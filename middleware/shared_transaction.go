@@ -281,7 +281,7 @@ func (t *sharedTx) run(ctx context.Context, m *member) error {
 		return t.err
 	}
 	t.err = errUnfinished
-	own, cancel := context.WithCancelCause(t.slot.Carry(m.ctx))
+	own, cancel := context.WithCancelCause(t.slot.Carry(withTenant(m.ctx, m.key)))
 	m.cancel = cancel
 	t.startTimer(cancel)
 	defer t.timer.Stop()

@@ -27,6 +27,9 @@ type Envelope struct {
 	// IdempotencyKey is an optional business key for deduplication. Messages with the same Tenant
 	// and IdempotencyKey are duplicates, even if their IDs differ. An empty Tenant is treated like
 	// any other tenant.
+	//
+	// If both are empty, a message that is added with a handler's context inherits the tenant of the
+	// handler's message, so that [Store.Erase] can select it.
 	Tenant, IdempotencyKey string
 	// OrderingKey is an optional key for ordered publishing. The message is not published until all
 	// earlier messages with the same key are published or dead.

@@ -148,7 +148,7 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	if err != nil {
 		return nil, err
 	}
-	envelopes = withDelays(ctx, envelopes)
+	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
 	if err := m.limits.check(envelopes); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}

@@ -128,12 +128,18 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 			from = to
 			continue
 		}
-		if err := stage(output.WithoutDelay(all[from].Message.Context()), p.store, all[from:to]); err != nil {
+		if err := stage(groupContext(all[from]), p.store, all[from:to]); err != nil {
 			return err
 		}
 		from = to
 	}
 	return nil
+}
+
+// groupContext returns the context with which to insert first and the messages after it. They must not
+// inherit its delay or its tenant.
+func groupContext(first Envelope) context.Context {
+	return delivery.WithoutTenant(output.WithoutDelay(first.Message.Context()))
 }
 
 // Close does nothing, because the store holds no resources.
@@ -190,7 +196,7 @@ func (p publisher) commit(topic string, all []Envelope) error {
 		return fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
 			"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
 	}
-	return p.store.UnitOfWork().Do(output.WithoutDelay(all[0].Message.Context()), func(ctx context.Context) error {
+	return p.store.UnitOfWork().Do(groupContext(all[0]), func(ctx context.Context) error {
 		return stage(ctx, p.store, all)
 	}, uow.Retry(ownRetries))
 }

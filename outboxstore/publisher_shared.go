@@ -121,15 +121,15 @@ func (s *Store) outboxSchema(ctx context.Context) string {
 	return s.work.Dialect().Names().Schema
 }
 
-// withoutValues hides the values of a shared transaction's context. The trace and the correlation ID
-// in it belong to the first message only.
+// withoutValues hides the values of a shared transaction's context. The trace, the correlation ID
+// and the tenant in it belong to the first message only.
 type withoutValues struct{ context.Context }
 
 func (withoutValues) Value(any) any { return nil }
 
 // add validates the envelopes of one handler, and buffers copies of them with their final metadata.
 func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
-	envelopes = withDelays(ctx, envelopes)
+	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
 	if err := o.store.limits.check(envelopes); err != nil {
 		return err
 	}

@@ -38,8 +38,8 @@ func (o Outcome) String() string {
 // of returning [ErrConflict].
 type Result struct {
 	Outcome Outcome
-	// Envelope is the caller's envelope, with the same Message pointer, if a new row was inserted.
-	// For a duplicate, it is the envelope that was stored earlier.
+	// Envelope is the caller's envelope, with the same Message pointer and any inherited tenant, if a
+	// new row was inserted. For a duplicate, it is the envelope that was stored earlier.
 	Envelope Envelope
 	// Seq is the row's sequence number. Rows with the same ordering key are published in Seq order.
 	Seq int64
@@ -79,7 +79,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if _, err := s.work.Conn(ctx); err != nil {
 		return nil, err
 	}
-	envelopes = withDelays(ctx, envelopes)
+	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
 	if err := s.limits.check(envelopes); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}

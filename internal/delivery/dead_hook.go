@@ -24,10 +24,10 @@ type HookedHandler interface {
 // middlewares, without [Details.Hook]. The hook then comes from the [Route.Handler] of the delivery.
 func (d Details) DeadHook(ctx context.Context) DeadHook {
 	if d.Hook != nil || d.NoHook {
-		return d.Hook
+		return d.Hook.withTenant()
 	}
 	if handler, ok := RouteIn(ctx).Handler.(HookedHandler); ok {
-		return handler.DeadHook()
+		return handler.DeadHook().withTenant()
 	}
 	return nil
 }

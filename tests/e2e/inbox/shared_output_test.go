@@ -37,6 +37,8 @@ type outputFixture struct {
 	outbox *outboxstore.Store
 	stager middleware.Stager // replaces outbox in the middleware, if set
 	runs   int
+
+	tenants func(*message.Message) (tenant, key string) // InboxConfig.IdempotencyKey
 }
 
 // routedContext returns the context of a handler whose publish topic is "out".
@@ -58,7 +60,9 @@ func routedContext(t *testing.T) context.Context {
 // by ID. A message whose ID starts with "c" has its ID as its correlation ID.
 func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[string]error {
 	var open chan struct{}
-	handle := middleware.Shared(f.db.Work, inboxstore.New(f.db.Work), middleware.SharedConfig{Inbox: racer, Outbox: cmp.Or[middleware.Stager](f.stager, f.outbox)})(
+	identity := racer
+	identity.IdempotencyKey = f.tenants
+	handle := middleware.Shared(f.db.Work, inboxstore.New(f.db.Work), middleware.SharedConfig{Inbox: identity, Outbox: cmp.Or[middleware.Stager](f.stager, f.outbox)})(
 		func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "gate" {
 				<-open

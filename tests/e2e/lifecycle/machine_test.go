@@ -53,6 +53,7 @@ func (m *machine) run(t *rapid.T) {
 		m.apply(t, m.downtime)
 	}
 	m.drain()
+	m.eraseOutput()
 }
 
 // describe prints a struct without its empty fields.

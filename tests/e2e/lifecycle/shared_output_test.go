@@ -35,6 +35,7 @@ func TestA21_B4_SharedTransactionsMatchModel(t *testing.T) {
 			m.awaitEmptyOutbox()
 			m.settle()
 			m.countSharedRuns()
+			m.eraseOutput()
 		})
 		counts.require(t, "accept late", "pause in a burst", "shared run committed", "shared run rolled back")
 	})

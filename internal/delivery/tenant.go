@@ -1,0 +1,75 @@
+package delivery
+
+import (
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+type tenantKey struct{}
+
+// runTenant is the tenant of one run of a handler or dead hook.
+type runTenant struct {
+	name string
+	// An in-process broker can pass the context on to another delivery, which must not inherit the tenant.
+	delivery *Delivery
+}
+
+// WithTenant returns a context whose outgoing messages inherit tenant, which may be empty. A delivery's
+// confirmed key is not enough: it requires middleware.Attempts, and a batch or a dead hook can have
+// another tenant.
+func WithTenant(ctx context.Context, tenant string) context.Context {
+	return context.WithValue(ctx, tenantKey{}, runTenant{tenant, In(ctx)})
+}
+
+// WithoutTenant hides the tenant of ctx. Use it to insert messages with a context that the application
+// did not pass for them.
+func WithoutTenant(ctx context.Context) context.Context {
+	if tenant, _ := tenantIn(ctx); tenant == "" {
+		return ctx
+	}
+	return WithTenant(ctx, "")
+}
+
+// InheritedTenant returns the tenant for an outgoing message that has neither a tenant nor an
+// idempotency key. The handler whose context msg has takes precedence over that of ctx. msg may be nil.
+func InheritedTenant(ctx context.Context, msg *message.Message) string {
+	if msg == nil {
+		return ""
+	}
+	tenant, handling := tenantIn(msg.Context())
+	if !handling {
+		tenant, _ = tenantIn(ctx)
+	}
+	if inbox.TextFault(tenant, inbox.MaxID) != "" { // the inbox has rejected the incoming message
+		return ""
+	}
+	return tenant
+}
+
+// tenantIn returns the tenant of the messages that are being handled in ctx, if there are any.
+func tenantIn(ctx context.Context) (tenant string, handling bool) {
+	d := In(ctx)
+	if run, ok := ctx.Value(tenantKey{}).(runTenant); ok && run.delivery == d {
+		return run.name, true
+	}
+	if d == nil {
+		return "", false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.parts != nil { // the key belongs to only one of them
+		return "", true
+	}
+	return d.key.Tenant, true
+}
+
+// withTenant returns a hook whose outgoing messages inherit the dead message's tenant. hook may be nil.
+func (hook DeadHook) withTenant() DeadHook {
+	if hook == nil {
+		return nil
+	}
+	return func(ctx context.Context, dead inbox.Dead) error { return hook(WithTenant(ctx, dead.Tenant), dead) }
+}
