@@ -149,6 +149,8 @@ type SubscriberConfig struct {
 	//
 	// On an ordered subscriber, a message with an empty key waits for a failed message of its
 	// partition that also has an empty key.
+	//
+	// A panic is logged, and the message keeps the order of its Kafka record's key, or else of its topic.
 	OrderingKey func(*message.Message) string
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for this subscriber.
 	// Both default to [Auto], which uses the router's setting.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -16,7 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -54,6 +54,8 @@ type handler struct {
 	logChangedKey sync.Once
 	logHolding    sync.Once
 	changedKey    atomic.Bool // see warnOfChangedKey
+
+	keyPanicLogged atomic.Pointer[time.Time] // see logKeyPanic
 }
 
 // start prepares the handler for its first message. It resolves, validates and logs the settings,
@@ -106,8 +108,12 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 			policy.Pauses = p.acceptedBackoff
 		}
 	} else if p.spec.cfg.OrderingKey != nil && p.receivesStored {
-		policy.OrderingKey = keyOf(msg, p.spec.cfg.OrderingKey)
-		h.warnOfChangedKey(msg, policy.OrderingKey)
+		var ok bool
+		if policy.OrderingKey, ok = h.keyOf(msg, p.spec.topic, p.spec.cfg.OrderingKey); ok {
+			h.warnOfChangedKey(msg, policy.OrderingKey)
+		} else {
+			policy.OrderingKey = p.fallbackKey(msg)
+		}
 		policy.Aside = policy.Aside || p.storesKeyed && policy.OrderingKey != ""
 	}
 	if !stored && p.usesRecordKeys() {
@@ -130,14 +136,6 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 		return stored.Key, true
 	}
 	return inbox.KeyFrom(msg.Context(), h.plan.consumer, msg.UUID)
-}
-
-// keyOf returns the ordering key of msg, or the key's hash if the database cannot store the key.
-func keyOf(msg *message.Message, orderingKey transport.KeyFunc) (key string) {
-	// If the application's OrderingKey function panics, treat the message as having no key. An
-	// unrecovered panic here would not count as a failed attempt, so it would repeat indefinitely.
-	defer func() { _ = recover() }()
-	return rowformat.StorableKey(orderingKey(msg))
 }
 
 // join calls the subscriber's Joiner. If the Joiner finds no transaction, the handler runs in a

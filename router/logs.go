@@ -335,6 +335,14 @@ var logOrderingKeyChanged = logline.Risk{
 	Remedy:  "Derive the key from the message as the marshaler returns it, or set InFlight to 1.",
 }
 
+// The line is logged at most once a minute for each handler. See [ordering](../ordering.md#if-orderingkey-panics).
+var logOrderingKeyPanicked = logline.Error{
+	Event:   "ordering_key_panicked",
+	Message: "OrderingKey panicked",
+	Detail:  "The message is ordered by its Kafka record's key or partition. With other brokers, it is ordered with its whole topic, so its failure blocks every key.",
+	Remedy:  "Make OrderingKey work for every message as the broker delivers it. It runs before the middlewares, so it cannot use values that they set.",
+}
+
 // Lines about paused consumers.
 var (
 	logConsumerPaused = logline.Info{

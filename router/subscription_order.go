@@ -69,11 +69,14 @@ func partitionKey(topic string, partition int32) string {
 	return rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + topic + ", partition " + strconv.Itoa(int(partition))))
 }
 
-// topicKey returns [delivery.Hold.TopicKey]. An ordered subscription with OrderingKey has none, because
-// it uses both kinds of keys and must not merge them.
+// topicKey returns [delivery.Hold.TopicKey]. An ordered subscription with OrderingKey uses both kinds
+// of keys, so it merges them only after a panic in OrderingKey; see fallbackKey.
 func (p *plan) topicKey(ordered delivery.Hold) string {
-	if (ordered.Key != "") == (p.spec.cfg.OrderingKey != nil) {
+	switch ownKeys := p.spec.cfg.OrderingKey != nil; {
+	case ordered.Key == "" && !ownKeys:
 		return ""
+	case ordered.Key != "" && ownKeys:
+		return unknownKey(p.spec.topic)
 	}
 	return cmp.Or(ordered.Key, rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
 }
@@ -172,8 +175,13 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 		return nil
 	}
 	s.keyOrders.Add(1)
-	orderingKey := s.request.spec.cfg.OrderingKey // the plan is not resolved yet
-	return func(msg *message.Message) string { return keyOf(msg, orderingKey) }
+	topic, orderingKey := s.request.spec.topic, s.request.spec.cfg.OrderingKey // the plan is not resolved yet
+	return func(msg *message.Message) string {
+		if key, ok := s.keyOf(msg, topic, orderingKey); ok {
+			return key
+		}
+		return transport.UnknownKey
+	}
 }
 
 // offerRecordOrder implements [transport.Handshake.OnRecordOrder].
@@ -184,14 +192,22 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 	s.request.spec.recordSource = source
 	cfg, topic, ownKey := s.request.spec.cfg, s.request.spec.topic, s.offerKeyOrder()
 	rules.MessageID = cfg.MessageID
-	if rules.KeyOf = ownKey; cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off {
-		rules.KeyOf = func(msg *message.Message) (key string) {
-			partition := partitionKey(topic, introspect.RecordIn(msg.Context()).Partition)
-			if ownKey != nil {
-				key = ownKey(msg)
-			}
-			return cmp.Or(key, partition)
+	byPartition := cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off
+	if ownKey == nil && !byPartition {
+		return rules
+	}
+	rules.KeyOf = func(msg *message.Message) (key string) {
+		record := introspect.RecordIn(msg.Context())
+		if ownKey != nil {
+			key = ownKey(msg)
 		}
+		switch {
+		case byPartition && (key == "" || key == transport.UnknownKey):
+			return partitionKey(topic, record.Partition)
+		case key == transport.UnknownKey:
+			return recordKey(topic, record)
+		}
+		return key
 	}
 	return rules
 }

@@ -9,6 +9,10 @@ import (
 // KeyFunc returns the ordering key of a message, or "" if it has none.
 type KeyFunc func(*message.Message) string
 
+// UnknownKey is the result of a [KeyFunc] for a message that may belong to any key. The subscriber
+// must keep its order with all messages that have a key. No stored key contains a NUL byte.
+const UnknownKey = "\x00"
+
 // OfferKeyOrder tells the router that a concurrent subscriber can keep the order of each key. If the
 // result is not nil, the subscriber must deliver a message only after the previous message with the
 // same key was acked. It is nil if ctx has no [Handshake] or the handler has no ordering keys.

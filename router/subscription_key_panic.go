@@ -1,0 +1,73 @@
+package router
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+)
+
+// keyOf returns the ordering key of msg, or the key's hash if the database cannot store the key. ok is
+// false if orderingKey panics. An unrecovered panic here would not count as a failed attempt, so it would
+// repeat indefinitely.
+//
+// A subscriber can call keyOf before the plan is resolved.
+func (h *handler) keyOf(msg *message.Message, topic string, orderingKey transport.KeyFunc) (key string, ok bool) {
+	defer func() {
+		if p := recover(); p != nil {
+			h.logKeyPanic(msg, topic, p)
+		}
+	}()
+	return rowformat.StorableKey(orderingKey(msg)), true
+}
+
+// logKeyPanic logs at most once a minute, because the function may panic for every message.
+func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
+	now, last := time.Now(), h.keyPanicLogged.Load()
+	if last != nil && now.Sub(*last) < time.Minute || !h.keyPanicLogged.CompareAndSwap(last, &now) {
+		return
+	}
+	fields := watermill.LogFields{"topic": topic, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}
+	if h.resolved.Load() {
+		fields["consumer"] = h.plan.name
+	}
+	logOrderingKeyPanicked.Log(h.router.logger, fmt.Errorf("panic: %v", cause), fields)
+}
+
+// fallbackKey returns the key under which a broker's message is stored if OrderingKey panics. An empty
+// key stands for [delivery.Hold.Key].
+func (p *plan) fallbackKey(msg *message.Message) string {
+	ctx := msg.Context()
+	hold, record := &delivery.In(ctx).Hold, introspect.RecordIn(ctx)
+	if hold.Partitioned {
+		record = introspect.WatermillRecord(ctx)
+	}
+	switch {
+	case !p.transport.Records && !hold.Partitioned:
+		// The message may belong to any key. The inbox merges all keys of the topic into this one.
+		return hold.TopicKey
+	case hold.Key != "" && (p.spec.cfg.Ordered == On || record == nil): // the partition's order applies
+		return ""
+	case record == nil: // a wrapper has replaced the context
+		return unknownKey(p.spec.topic)
+	}
+	return recordKey(p.spec.topic, record)
+}
+
+// recordKey returns the key of a record, or that of its partition if it has none.
+func recordKey(topic string, r *introspect.Record) string {
+	return cmp.Or(rowformat.StorableKey(string(r.Key)), partitionKey(topic, r.Partition))
+}
+
+// unknownKey returns an ordering key for the messages of a topic whose OrderingKey has panicked.
+func unknownKey(topic string) string {
+	return rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + topic + ", unknown key"))
+}
