@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"net"
 	"reflect"
+	"runtime"
 	"strings"
 )
 
@@ -73,7 +74,7 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 func readPGX(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
 	r := read(conn)
-	if config := r.field("connConfig"); r.err != nil || config.IsZero() {
+	if config := r.field("connConfig"); r.err != nil || config.IsZero() && !closesItsConn(r) {
 		return &PostgresConn{Borrowed: true}, r.err
 	}
 	execer, ok := conn.(driver.ExecerContext)
@@ -97,6 +98,13 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 		}
 		return results[0].Elem().FieldByName("Payload").String(), nil
 	}}, nil
+}
+
+// closesItsConn reports whether closing a stdlib connection closes its *pgx.Conn instead of releasing it to a
+// pool. Nothing else distinguishes a connection of stdlib.OpenDB2 from a borrowed connection.
+func closesItsConn(r *reader) bool {
+	f := r.kind("close", reflect.Func)
+	return f.IsValid() && !f.IsNil() && strings.HasSuffix(runtime.FuncForPC(f.Pointer()).Name(), ".(*Conn).Close-fm")
 }
 
 // returnsNotification reports whether f has the form func(context.Context) (*struct{ Payload string }, error).

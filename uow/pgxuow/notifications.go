@@ -1,9 +1,14 @@
 package pgxuow
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
@@ -20,7 +25,7 @@ func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
 func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
 	cfg := b.pool.Config()              // a copy
 	cfg.ConnConfig.OnNotification = nil // the application's callback would take the notifications
-	conn, err := connect(ctx, cfg)
+	conn, err := connect(ctx, b.pool, cfg)
 	if err != nil {
 		return err
 	}
@@ -29,7 +34,7 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 		defer cancel()
 		_ = conn.Close(ctx)
 	}()
-	return use(notify.Conn{
+	listening := notify.Conn{
 		PID: conn.PgConn().PID(),
 		Exec: func(ctx context.Context, statement string) (int64, error) {
 			tag, err := conn.Exec(ctx, statement)
@@ -42,5 +47,27 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 			}
 			return n.Payload, err
 		},
-	})
+	}
+	if introspect.HasConnect2OnNotification(cfg.ConnConfig) { // this callback cannot be removed
+		listening.Wait = func(ctx context.Context) (string, error) { return readNotification(ctx, conn.PgConn()) }
+	}
+	return use(listening)
+}
+
+// readNotification returns the payload of the next notification, without calling the callbacks of conn.
+// After an error, the caller must close conn.
+func readNotification(ctx context.Context, conn *pgconn.PgConn) (string, error) {
+	defer context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })()
+	for {
+		received, err := conn.Frontend().Receive()
+		if err != nil {
+			return "", cmp.Or(ctx.Err(), err)
+		}
+		switch received := received.(type) {
+		case *pgproto3.NotificationResponse:
+			return received.Payload, nil
+		case *pgproto3.ErrorResponse:
+			return "", pgconn.ErrorResponseToPgError(received)
+		}
+	}
 }

@@ -31,7 +31,8 @@ import (
 )
 
 // Pool returns a [uow.Beginner] for a pgx pool. With it, [uow.Tx] returns a pgx.Tx, and
-// [uow.UnitOfWork.Join] accepts a pgx.Tx. The caller opens and closes pool.
+// [uow.UnitOfWork.Join] accepts a pgx.Tx. The caller opens and closes pool, which can come from
+// pgxpool.New, NewWithConfig or New2.
 func Pool(pool *pgxpool.Pool) uow.Beginner {
 	return beginner{pool, halfopen.NewMonitor(watchedPool{pool}, halfopen.Postgres)}
 }

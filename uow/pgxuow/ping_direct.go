@@ -2,40 +2,54 @@ package pgxuow
 
 import (
 	"context"
+	"errors"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Ping pings the database through the pool, or over a temporary connection if ctx asks for that;
 // see [health.BypassPool].
 func (b beginner) Ping(ctx context.Context) error {
-	if !health.BypassesPool(ctx) {
-		conn, err := b.acquire(ctx)
-		if err != nil {
+	if health.BypassesPool(ctx) {
+		conn, err := connect(ctx, b.pool, b.pool.Config())
+		if err == nil {
+			defer func() { _ = conn.Close(ctx) }()
+			return conn.Ping(ctx)
+		}
+		if !errors.Is(err, introspect.ErrUnreadable) { // a change in pgx is not an outage
 			return err
 		}
-		defer conn.Release()
-		conn.watch.SetKind(halfopen.Instant)
-		return conn.watch.Explain(conn.Ping(ctx))
 	}
-	conn, err := connect(ctx, b.pool.Config())
+	conn, err := b.acquire(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close(ctx) }()
-	return conn.Ping(ctx)
+	defer conn.Release()
+	conn.watch.SetKind(halfopen.Instant)
+	return conn.watch.Explain(conn.Ping(ctx))
 }
 
-// connect opens a connection outside the pool. cfg is a copy of the pool's configuration.
-func connect(ctx context.Context, cfg *pgxpool.Config) (*pgx.Conn, error) {
+// connect opens a connection outside the pool. cfg is a copy of the pool's configuration. Changes to cfg
+// have no effect on a pool from pgxpool.New2.
+func connect(ctx context.Context, pool *pgxpool.Pool, cfg *pgxpool.Config) (*pgx.Conn, error) {
 	if cfg.BeforeConnect != nil {
 		if err := cfg.BeforeConnect(ctx, cfg.ConnConfig); err != nil { // it may supply the credentials
 			return nil, err
 		}
 	}
-	return pgx.ConnectConfig(ctx, cfg.ConnConfig)
+	if cfg.ConnConfig.DialFunc != nil { // ParseConfig always sets it
+		return pgx.ConnectConfig(ctx, cfg.ConnConfig)
+	}
+	// New2 leaves the configuration empty. Parsing its connection string would lose its options, which can
+	// select the server and the credentials, and calling pgx.Connect2 would require pgx 5.14.
+	dial, err := introspect.PGXPoolConnect[*pgx.Conn](pool)
+	if err != nil {
+		return nil, err
+	}
+	return dial(ctx)
 }

@@ -31,15 +31,17 @@ func (c *watchedConn) Release() {
 	c.Conn.Release()
 }
 
-// closesOnCancel reports whether pgx reacts to a cancellation as a watch does, by closing conn. An
+// closesOnCancel reports whether pgx is known to react to a cancellation as a watch does, by closing conn. An
 // application can install another handler, for example to send a cancel request instead.
 func closesOnCancel(conn *pgx.Conn) bool {
 	const key = "watermill-inbox/closesOnCancel"
 	data := conn.PgConn().CustomData()
 	closes, known := data[key].(bool)
 	if !known {
-		handler, isDefault := conn.Config().BuildContextWatcherHandler(conn.PgConn()).(*pgconn.DeadlineContextWatcherHandler)
-		closes = isDefault && handler.DeadlineDelay == 0
+		if build := conn.Config().BuildContextWatcherHandler; build != nil { // pgxpool.New2 leaves it nil
+			handler, isDefault := build(conn.PgConn()).(*pgconn.DeadlineContextWatcherHandler)
+			closes = isDefault && handler.DeadlineDelay == 0
+		}
 		data[key] = closes
 	}
 	return closes
@@ -85,7 +87,7 @@ func (watchedPool) CloseEnded() {}
 func (p watchedPool) DiscardIdle() { p.pool.Reset() }
 
 func (p watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
-	conn, err := connect(ctx, p.pool.Config())
+	conn, err := connect(ctx, p.pool, p.pool.Config())
 	if err != nil {
 		return err
 	}
