@@ -60,7 +60,8 @@ var entries = []entry{
 	{name: "rabbitmq-cluster", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"tests/e2e/matrix/rabbitmq"}, tagged: true},
 	{name: "mysql-clusters", servers: []release{mysql("8.4"), galera}, dirs: []string{"tests/e2e/matrix/mysql"}, tagged: true},
 	{name: "shards", servers: []release{postgres("18"), rabbitMQ}, dirs: []string{"tests/e2e/matrix/shards"}, tagged: true},
-	{name: "brokers", servers: []release{rabbitMQ, redis, moto, postgres("18")}, dirs: []string{"tests/e2e/brokers"}, tagged: true},
+	{name: "brokers", servers: []release{rabbitMQ, redis, moto, postgres("18")}, dirs: []string{"tests/e2e/brokers"}, skip: "^TestProbesReadTheNewestWatermillModules$", tagged: true},
+	{name: "newest", servers: []release{rabbitMQ, redis, moto, postgres("18"), mysql("8.4")}, dirs: []string{"tests/e2e/brokers"}, files: "/newest_", tagged: true},
 	{name: "other", servers: []release{postgres("18"), rabbitMQ, mysql("8.4"), galera}, tagged: true},
 }
 

@@ -30,6 +30,22 @@ var probeTests = map[string][]string{
 		"TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict", "TestParallelSubscribesToPubSubOnce", "TestFailingMessagesDoNotBlockACloudQueue",
 		"TestAWSMessageArrivesUnchangedOrIsRejected", "TestMetricsDecoratorKeepsAStatement",
 	},
+	"./health":              {"TestA19_OnlyConnectionIsHalfOpen", "TestA19_CancellationInterruptsAHalfOpenConnection"},
+	"./mysql":               {"TestA5_HandlerThatSwallowsADeadlock"},
+	"./wakeup":              {"TestC14_CommitsWakeOtherProcessesAcrossAReconnect", "TestC14_BorrowedPgxPoolIsNotStarved"},
+	library + "/dialect":    {"TestA7_A19_ClassesOfSQLite"},
+	library + "/uow/pgxuow": {"TestC14_EveryDriverCanListen", "TestA8_D5_CommitOverASilentConnection", "TestA8_CommitUsesACustomContextWatcherHandler"},
+	library + "/uow/pgxuow/testdata/pgx514": {
+		"TestCommit", "TestConnectionsOutsideThePoolUseItsOptions", "TestPingBypassesAnExhaustedPool", "TestListenerBypassesTheApplicationsNotificationHandler",
+		"TestBorrowedConnectionDoesNotListen", "TestCancellationDuringCommit", "TestHalfOpenConnectionIsClosed", "TestStrictRouterListensAndHandlesAMessage",
+	},
+}
+
+const library = "github.com/watermill-inbox/watermill-inbox"
+
+// upgradedModules lists Watermill's modules and the database drivers.
+var upgradedModules = []string{
+	"github.com/ThreeDotsLabs/...", "github.com/jackc/pgx/v5", "github.com/lib/pq", "github.com/go-sql-driver/mysql", "modernc.org/sqlite",
 }
 
 // Users choose their own versions, so the probes must also work with releases newer than those in go.mod.
@@ -51,13 +67,12 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 		require.NoError(t, err, "%s\n%s%s", cmd, out, &stderr)
 		return string(out)
 	}
-	const modules = "github.com/ThreeDotsLabs/..."
 	upgraded := 0
-	for module := range strings.FieldsSeq(run(t, "list", "-m", "-f={{.Path}}", modules)) {
+	for module := range strings.FieldsSeq(run(t, "list", append([]string{"-m", "-f={{.Path}}"}, upgradedModules...)...)) {
 		t.Run(module, func(t *testing.T) { run(t, "get", module+"@upgrade"); upgraded++ })
 	}
 	require.Positive(t, upgraded, "the module proxy lists no releases")
-	t.Log(run(t, "list", "-mod=mod", "-m", modules))
+	t.Log(run(t, "list", append([]string{"-mod=mod", "-m"}, upgradedModules...)...))
 	for pkg, names := range probeTests {
 		out := run(t, "test", "-mod=mod", "-tags=matrix", "-vet=off", "-count=1", "-v", "-run=^("+strings.Join(names, "|")+")$", pkg)
 		for _, name := range names {
