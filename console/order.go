@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"html/template"
@@ -41,7 +42,9 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 			return o, errForm
 		}
 		o.At = time.UnixMicro(us)
-		o.Last, _ = strconv.ParseInt(v.Get("last"), 10, 64)
+		if o.Last, err = strconv.ParseInt(cmp.Or(v.Get("last"), "0"), 10, 64); err != nil {
+			return o, errForm
+		}
 	}
 	// Ages are relative to the confirmation, so the time range does not move while the user decides.
 	if o.filter, err = parseFilter(v, o.At); err != nil {

@@ -203,7 +203,7 @@ func accept(ctx context.Context, to acceptor, envelopes []Envelope) ([]Result, e
 			plain[i].Topic = e.Consumer
 		}
 	}
-	if err := to.checkStored(plain); err != nil || len(envelopes) == 0 {
+	if err := to.checkStored(withDelayOf(ctx, plain)); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}
 	for i, e := range envelopes {

@@ -136,9 +136,6 @@ func (m *Memory) appendStored(ctx context.Context, consumer string, envelopes []
 	if err != nil {
 		return nil, err
 	}
-	if err := m.queue(consumer).CheckEnvelopes(withDelayOf(ctx, envelopes)...); err != nil {
-		return nil, err
-	}
 	keys := make([]inbox.Key, len(envelopes))
 	slots := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
 	var order []int
