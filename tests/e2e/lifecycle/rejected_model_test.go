@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 
 // TestB14_RejectedDuplicatesMatchModel predicts the charges, refunds and dead messages when a middleware
 // rejects messages before the inbox. Each order arrives under several IDs, and is its messages' idempotency key.
+// A timeout before the transaction changes nothing, although the middleware replaces its error.
 func TestB14_RejectedDuplicatesMatchModel(t *testing.T) {
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
@@ -44,7 +46,7 @@ func TestB14_RejectedDuplicatesMatchModel(t *testing.T) {
 					m.compare(t)
 				}
 			})
-			counts.require(t, "restart", "replay", "rejected after the charge", "rejected after the refund")
+			counts.require(t, "restart", "replay", "timeout", "rejected after the charge", "rejected after the refund")
 		})
 	}
 }
@@ -90,6 +92,7 @@ type rejectMachine struct {
 	source     *broker
 	seqs       map[string]int64 // from the last comparison
 
+	timesOut  atomic.Bool // the next run expires before its transaction
 	mu        sync.Mutex
 	result    string // of the next deliveries
 	committed []string
@@ -99,7 +102,7 @@ func (m *rejectMachine) restart(t *rapid.T) {
 	require.NoError(t, m.sys.stop())
 	m.source = newBroker()
 	r, err := router.New(router.Config{
-		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
+		Inbox: m.sys.inbox, Accepted: m.sys.subscriberConfig(""), Retry: router.Retry{Tries: 1, MaxAttempts: 1},
 		OnDead: func(ctx context.Context, dead inbox.Dead) error {
 			return uow.AfterCommit(ctx, func() { m.record("refund " + string(dead.Payload)) })
 		},
@@ -110,10 +113,17 @@ func (m *rejectMachine) restart(t *rapid.T) {
 			if m.has(rejected) {
 				return nil, middleware.Permanent(errInjected)
 			}
-			return next(msg)
+			if !m.timesOut.Swap(false) {
+				return next(msg)
+			}
+			ctx, cancel := context.WithTimeout(msg.Context(), 0)
+			defer cancel()
+			msg.SetContext(ctx)
+			_, _ = next(msg)
+			return nil, ctx.Err()
 		}
 	})
-	m.subscriber.Ordered = router.Off
+	m.subscriber.Ordered, m.subscriber.Transport.AckDeadline = router.Off, orderedBroker{}.AckDeadline() // shortens the hold
 	m.subscriber.IdempotencyKey = func(msg *message.Message) (tenant, key string) { return "acme", string(msg.Payload) }
 	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, m.subscriber), m.handle)
 	require.NoError(t, m.sys.launch(r.Run, r.Running()))
@@ -148,6 +158,10 @@ func (m *rejectMachine) step(t *rapid.T, n int) {
 	m.mu.Lock()
 	m.result = result
 	m.mu.Unlock()
+	if m.timesOut.Store(result != rejected && oneIn(t, 3)); m.timesOut.Load() {
+		t.Logf("time out first")
+		m.counts["timeout"]++
+	}
 	switch {
 	case oneIn(t, 8):
 		t.Logf("restart")
