@@ -38,6 +38,8 @@ var SQLite = Dialect{
 // seconds. It shares no transactions, and can stay connected to the former primary after a
 // failover. With any pool, a binlog_format of STATEMENT fails every write and the CLI's check, and
 // startup warns about it. sql_safe_updates is supported.
+//
+// A transaction that the application owns may run at Repeatable Read; see docs/databases.md.
 var MySQL = Dialect{
 	Name:       "mysql",
 	SQL:        sub("mysql"),

@@ -120,6 +120,7 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 
 // AcceptTx is like [Store.Accept], but uses a transaction that the caller owns, such as a *sql.Tx.
 // It never commits the transaction. If AcceptTx fails, only the rows that it wrote are rolled back.
+// The exception is a deadlock on MySQL and MariaDB, after which the server rolls back the transaction.
 //
 // The library cannot observe the caller's commit. On PostgreSQL, notifications wake the subscribers
 // if it follows promptly. Otherwise they find the messages when they next poll.

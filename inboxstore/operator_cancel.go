@@ -1,10 +1,12 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -203,12 +205,22 @@ func (s *Store) wakeAfterCommit(ctx context.Context, consumer string) {
 
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.
 func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) error {
-	// Postpone and Bury lock the failure count first. The same order prevents deadlocks.
-	if _, err := s.exec(ctx, "forget", c.consumer, c.id); err != nil {
-		return err
+	// Postpone and Bury lock the failure count first. The same order prevents deadlocks. Deleting a
+	// missing count would lock a gap at Repeatable Read on MySQL and MariaDB.
+	if c.failure != nil {
+		if _, err := s.exec(ctx, "forget", c.consumer, c.id); err != nil {
+			return err
+		}
 	}
 	if err := s.lockQueued(ctx, tx, c); err != nil {
 		return err
+	}
+	if c.failure == nil {
+		// If the message has failed in the meantime, start again to keep the lock order.
+		rows, err := s.facts(ctx, c.id)
+		if err != nil || rows.copiesOf(c.consumer, c.id, nil).failure != nil {
+			return cmp.Or(err, errUnstable)
+		}
 	}
 	row := c.current()
 	if c.ledger == nil {
@@ -263,13 +275,8 @@ func (s *Store) markCanceled(ctx context.Context, tx optional.Tx, c *copies, seq
 	case n == 0 && c.ledger != nil:
 		return errUnstable
 	}
-	for _, other := range c.queued() {
-		if other.Seq == seq {
-			continue
-		}
-		if _, err := s.exec(ctx, "unpostpone", other.queue, c.id); err != nil {
-			return err
-		}
+	if err := s.deleteOthers(ctx, c, seq); err != nil {
+		return err
 	}
 	// The row moves to the main queue, because the statements of the retry queue treat each of its
 	// rows as unfinished.
@@ -278,4 +285,23 @@ func (s *Store) markCanceled(ctx context.Context, tx optional.Tx, c *copies, seq
 	}
 	_, err := tx.Exec(ctx, "mark_canceled", seq, c.now.UnixMicro())
 	return err
+}
+
+// deleteOthers deletes the queued rows of c, except row seq.
+func (s *Store) deleteOthers(ctx context.Context, c *copies, seq int64) (err error) {
+	rows := c.queued()
+	for _, other := range rows {
+		switch {
+		case other.Seq == seq:
+		case slices.ContainsFunc(rows, func(f *fact) bool { return f.Seq == seq && f.queue == other.queue }):
+			// Only a dead row can share the queue; see superseded in dialect/mysql/dead.sql.
+			_, err = s.consumers(ctx, "discard_dead", seqList(other.Seq))
+		default:
+			_, err = s.exec(ctx, "unpostpone", other.queue, c.id)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

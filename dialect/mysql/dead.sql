@@ -6,6 +6,13 @@
 -- part: table
 inbox_stored
 
+-- Whether the dead row o has a successor: another row with its ID that is not dead, or that became
+-- dead later. This happens if Accept runs at Repeatable Read, and o was committed after the snapshot.
+-- Only the successor can be replayed.
+-- part: superseded
+((SELECT 1 FROM inbox_stored AS s FORCE INDEX (inbox_stored_id) WHERE s.consumer = o.consumer AND s.message_id = o.message_id
+  AND (s.state <> 'dead' OR (s.finished_at, s.seq) > (o.finished_at, o.seq)) LIMIT 1) IS NOT NULL)
+
 -- Records a failed delivery and returns the message's number of failed deliveries. A new failure
 -- record starts at 1.
 --
@@ -193,7 +200,8 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
     SELECT o.seq FROM {seqs $1} {row inbox_stored} WHERE o.state = 'dead' {lock o}) AS dead;
 {whole} SELECT JSON_ARRAYAGG(free.seq) INTO @inbox_new FROM (
     SELECT o.seq, ROW_NUMBER() OVER (PARTITION BY o.consumer, COALESCE({key_of o}, o.message_id) ORDER BY o.message_id) AS nth FROM {seqs @inbox_dead} {row inbox_stored}
-    WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
+    WHERE NOT {superseded}
+      AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
       AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = {key_of o})) AS free
 WHERE free.nth = 1;
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner)
@@ -226,7 +234,7 @@ WHERE o.state = 'dead' AND m.state = 'a';
 {number};
 UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs $1} {row inbox_stored}
         STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'a'
-        WHERE o.state = 'dead') AS g
+        WHERE o.state = 'dead' AND NOT {superseded}) AS g
 {row inbox_stored}
 SET o.seq = {first} + g.place, o.lane = o.ordering_key, o.state = 'accepted', o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.finished_at = NULL;
 SELECT consumer FROM inbox_stored WHERE {numbered};

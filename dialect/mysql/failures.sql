@@ -96,5 +96,14 @@ ORDER BY at DESC, seq;
 -- now, so that the pause does not count toward the message's grace period.
 --
 -- Arguments: $1 consumer, $2 start of the pause, in microseconds since the Unix epoch.
+--
+-- The rows are updated by primary key, which locks no gap at Repeatable Read. If there are 1,000 or
+-- more, they are updated as a range, because their list could exceed max_allowed_packet.
 -- name: extend_grace
-UPDATE inbox_failures SET first_failed_at = LEAST({now}, first_failed_at + {now} - $2) WHERE consumer = $1;
+{whole} SELECT {as_messages}, COUNT(*) < 1000 INTO @inbox_held, @inbox_few
+FROM (SELECT consumer, message_id FROM inbox_failures FORCE INDEX (PRIMARY) WHERE consumer = $1 LIMIT 1000) AS failed;
+UPDATE {found @inbox_held} STRAIGHT_JOIN inbox_failures AS f {of_found f} SET {extended} WHERE @inbox_few;
+UPDATE inbox_failures AS f SET {extended} WHERE f.consumer = IF(@inbox_few, NULL, $1);
+
+-- part: extended
+f.first_failed_at = LEAST({now}, f.first_failed_at + {now} - $2)

@@ -39,7 +39,14 @@ UPDATE inbox_stored SET due_at = $2 WHERE seq = $1;
 -- Finishes a locked row, ends its lease and moves it to its consumer's main queue.
 --
 -- Arguments: $1 sequence number, $2 consumer, $3 time of the cancellation.
+--
+-- The first two steps delete the failure count if the message first failed after the transaction's
+-- snapshot. The caller deletes only a count that it can see.
 -- name: finish
+SELECT MAX(rejections) INTO @inbox_found FROM inbox_stored WHERE seq = $1;
+DELETE f FROM inbox_stored AS o FORCE INDEX (PRIMARY)
+STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = $2 AND f.message_id = IF(@inbox_found = 0 AND o.rejections > 0, o.message_id, NULL)
+WHERE o.seq = $1;
 UPDATE inbox_stored
 SET consumer = $2, state = 'processed', finished_at = $3, rejections = 0, lane = NULL,
     receipt = NULL, lease_owner = NULL, lease_until = NULL

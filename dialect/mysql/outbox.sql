@@ -41,11 +41,9 @@ pending
 LEFT JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CONCAT('i', o.topic, 0x00, o.message_id)
 LEFT JOIN outbox_messages_ids AS b FORCE INDEX (PRIMARY) ON b.identity = CONCAT('k', o.tenant_id, 0x00, o.idempotency_key)
 
--- Whether the message g is not yet in the outbox: outbox_messages_ids, the table that enforces
--- uniqueness, has no row for its topic and ID and none for its idempotency key.
--- part: unknown
-NOT EXISTS (SELECT 1 FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id))
-      AND NOT EXISTS (SELECT 1 FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k))
+-- The sequence number of the message that has an identity, or NULL. {1} lists the identity's parts.
+-- part: holder
+(SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT({1}))
 
 -- The sequence number of the message g that is being inserted. It is g.seq if the caller reserved a
 -- number in advance. Otherwise it is the first number of the block reserved for this statement,
@@ -76,21 +74,21 @@ COALESCE(g.seq, {first} + g.n)
 -- Without the CONVERT of the payload, MariaDB stores empty payloads when it uses a temporary table.
 -- name: append
 {number}, @inbox_rows = $2;
-{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(HEX(x.identity), x.seq)) INTO @inbox_new FROM (
-    SELECT CONCAT('i', g.topic, 0x00, g.id) AS identity, {given_number} AS seq FROM {ids @inbox_rows} WHERE {unknown}
-    UNION ALL
-    SELECT CONCAT('k', g.tenant, 0x00, g.k), {given_number} FROM {ids @inbox_rows} WHERE {unknown} AND g.k IS NOT NULL) AS x;
+{whole} SELECT CAST(JSON_ARRAYAGG(JSON_ARRAY(g.n)) AS BINARY) INTO @inbox_skipped FROM {ids @inbox_rows}
+WHERE {holder 'i', g.topic, 0x00, g.id} IS NOT NULL OR g.k IS NOT NULL AND {holder 'k', g.tenant, 0x00, g.k} IS NOT NULL;
 INSERT INTO outbox_messages_ids (identity, seq)
-SELECT UNHEX(u.identity), u.seq FROM JSON_TABLE(@inbox_new, '$[*]' COLUMNS (identity VARCHAR(1024) CHARACTER SET ascii PATH '$[0]', seq BIGINT PATH '$[1]')) AS u
-ORDER BY u.identity
+SELECT x.identity, x.seq FROM (
+    SELECT CONCAT('i', g.topic, 0x00, g.id) AS identity, {given_number} AS seq FROM {ids @inbox_rows} WHERE {is_new}
+    UNION ALL
+    SELECT CONCAT('k', g.tenant, 0x00, g.k), {given_number} FROM {ids @inbox_rows} WHERE g.k IS NOT NULL AND {is_new}) AS x
+ORDER BY x.identity
 ON DUPLICATE REPEAT;
 INSERT INTO outbox_messages (seq, topic, message_id, tenant_id, idempotency_key, ordering_key, lane,
                              payload, metadata, content_type, source, occurred_at, due_at)
-SELECT i.seq, g.topic, g.id, g.tenant, g.k, g.ordering, g.ordering,
+SELECT {given_number}, g.topic, g.id, g.tenant, g.k, g.ordering, g.ordering,
        UNHEX(CONVERT(g.payload USING ascii)), g.metadata, g.type, g.source, g.occurred, {due_time}
 FROM {rows @inbox_rows}
-STRAIGHT_JOIN outbox_messages_ids AS i FORCE INDEX (PRIMARY) ON i.identity = CONCAT('i', g.topic, 0x00, g.id)
-WHERE i.seq = {given_number};
+WHERE {is_new};
 SELECT JSON_ARRAY(JSON_ARRAY(o.seq, CONVERT(o.topic USING utf8mb4), CONVERT(o.message_id USING utf8mb4), o.due_at)), ''
 FROM {ids @inbox_rows} STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = {given_number};
 

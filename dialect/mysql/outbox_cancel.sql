@@ -28,12 +28,15 @@ LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
 WHERE i.identity = CONCAT('i', CAST($1 AS BINARY), 0x00, CAST($2 AS BINARY));
 
 -- Like find, but locks the row. At Repeatable Read, only a locking read returns the latest version.
+-- It reads the mark only if the row looks canceled or erased, because a search for a missing mark
+-- would lock a gap.
 -- name: find_latest
 SELECT o.seq, o.state, {untried}, o.ordering_key,
        CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END,
        {marked}
 FROM outbox_messages_ids AS i STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
-LEFT JOIN outbox_messages_marks AS k ON k.seq = o.seq
+LEFT JOIN outbox_messages_marks AS k FORCE INDEX (PRIMARY)
+ON k.seq = IF(o.state = 'forwarded' AND ({untried} OR LENGTH(o.payload) = 0 AND o.metadata = '{}'), o.seq, NULL)
 WHERE i.identity = CONCAT('i', CAST($1 AS BINARY), 0x00, CAST($2 AS BINARY)) FOR UPDATE;
 
 -- Finishes a row that can still be canceled. The first column is its sequence number, and the second

@@ -11,6 +11,11 @@
 --   - Do not sort in a step that writes payloads. MariaDB 10.11 has stored empty payloads in such
 --     steps.
 --
+-- A statement that can run in the application's transaction may run at Repeatable Read. There, a
+-- write or a locking read also locks the gaps in the index that it searches, unless it finds a row by
+-- its primary key. Other transactions cannot insert into those gaps. The SELECT of an INSERT and the
+-- subquery of a SET are locking reads. Such a statement must therefore lock only rows that exist.
+--
 -- Only MySQL executes /*! … */, and only MariaDB executes /*M! … */. The SQL must not contain a
 -- question mark, because each numbered argument is replaced with that placeholder.
 

@@ -59,6 +59,13 @@ REPLACE(SUBSTRING_INDEX('{1}', '.', -1), '`', '')
 FROM information_schema.statistics
      WHERE table_schema = IF(LOCATE('.', '{1}') > 0, REPLACE(SUBSTRING_INDEX('{1}', '.', 1), '`', ''), DATABASE()) AND table_name = {name_of {1}}
 
+-- True if the input message g is not a duplicate. The append statement first stores the duplicates'
+-- positions in the input in @inbox_skipped, as text such as [[3], [17]]. Searching that text is
+-- much faster than joining a second JSON_TABLE, which has no index and which the server may parse
+-- again for each message.
+-- part: is_new
+(@inbox_skipped IS NULL OR LOCATE(CAST(CONCAT('[', g.n, ']') AS BINARY), @inbox_skipped) = 0)
+
 -- The sequence number of the oldest unfinished row of the ordering key {1}, or NULL. With any other
 -- ORDER BY, some servers sort all rows of the key.
 -- part: key_head

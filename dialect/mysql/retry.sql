@@ -160,7 +160,8 @@ DELETE o FROM {leases} {row inbox_stored} WHERE o.receipt = g.receipt AND o.stat
 --
 -- Arguments: $1 queue name, $2 message ID.
 -- name: unpostpone
-DELETE o FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = $1 AND o.message_id = $2;
+SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
+DELETE o FROM {seqs @inbox_gone} {row inbox_stored} WHERE o.consumer = $1 AND o.message_id = $2;
 
 -- Deletes the retry queue copies of processed messages whose inbox rows were just purged. Without
 -- the inbox row, such a copy would be handled again.

@@ -66,13 +66,6 @@ AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR {any_topic {1}}) IS TRUE)
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 
--- True if the input message g is not a duplicate. The append statement first stores the duplicates'
--- positions in the input in @inbox_skipped, as text such as [[3], [17]]. Searching that text is
--- much faster than joining a second JSON_TABLE, which has no index and which the server may parse
--- again for each message.
--- part: is_new
-(@inbox_skipped IS NULL OR LOCATE(CAST(CONCAT('[', g.n, ']') AS BINARY), @inbox_skipped) = 0)
-
 -- Reserves and returns sequence numbers. This keeps the numbers in the caller's order when the
 -- library splits a large list of messages across several INSERT statements.
 --
@@ -93,8 +86,11 @@ COALESCE(g.seq, {first} + g.n)
 --
 -- The inbox rows are inserted first. That insert waits for any open transaction that has inserted
 -- the same row. If that transaction commits, the library runs the statement again, which then skips
--- the duplicate. The DELETE does not look up duplicates, because a running handler may have locked
--- their rows.
+-- the duplicate.
+--
+-- The rows to replace are read without locks and deleted by primary key, which locks no gap. The read
+-- follows the insert, because a message cannot become dead while its inbox row is locked. At
+-- Repeatable Read, it misses a row that became dead after the snapshot; see superseded in dead.sql.
 -- name: append
 {number}, @inbox_rows = $2;
 {whole} SELECT CAST(JSON_ARRAYAGG(JSON_ARRAY(g.n)) AS BINARY) INTO @inbox_skipped FROM {ids @inbox_rows}
@@ -108,8 +104,9 @@ SELECT $3, x.id, x.tenant, x.k, x.state, x.owner FROM (
     SELECT {key g.tenant, 0x00, g.k}, '', NULL, 'k', g.id FROM {ids @inbox_rows} WHERE g.k IS NOT NULL AND {is_new}) AS x
 ORDER BY x.state = 'k', x.id
 ON DUPLICATE REPEAT;
-DELETE o FROM {ids @inbox_rows}
+{whole} SELECT JSON_ARRAYAGG(o.seq) INTO @inbox_gone FROM {ids @inbox_rows}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = $3 AND o.message_id = IF({is_new}, g.id, NULL);
+DELETE o FROM {seqs @inbox_gone} {row inbox_stored};
 INSERT INTO inbox_stored (seq, consumer, topic, message_id, tenant_id, idempotency_key, ordering_key, lane,
                           payload, metadata, content_type, source, occurred_at, due_at)
 SELECT {given_number}, $3, g.topic, g.id, g.tenant, g.k, g.ordering, g.ordering,
