@@ -92,6 +92,7 @@ package dialect
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe
+//		inbox_cancel.sql: finish (mysql)
 //		inbox_erase.sql: scan_failures
 //		lifecycle.sql: failing_for
 //		purge.sql: delete_failures (postgres, mysql), delete_related (postgres), oldest_failure

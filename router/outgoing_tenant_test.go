@@ -103,6 +103,7 @@ func TestF5_OutgoingMessagesInheritTheTenant(t *testing.T) {
 
 				envelopes := b.outgoing(t)
 				require.Equal(t, sentEveryWay(incoming), tenants(envelopes))
+				delete(envelopes["a returned"].Message.Metadata, "traceparent") // another test can have set the global propagator
 				require.Empty(t, envelopes["a returned"].Message.Metadata)
 				require.Empty(t, envelopes["a returned"].IdempotencyKey)
 			})

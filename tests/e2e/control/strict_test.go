@@ -92,7 +92,7 @@ func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 			stop()
 			require.Equal(t, []string{"1", "2"}, []string{<-handled, <-handled})
 			require.Empty(t, handled)
-			dead, err := cfg.Inbox.(*inboxstore.Store).ListDead(t.Context(), inboxstore.DeadFilter{})
+			dead, err = store.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
 			require.Empty(t, dead)
 		})
