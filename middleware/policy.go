@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"context"
 	"errors"
 	"math/rand/v2"
 	"time"
@@ -37,11 +36,13 @@ func ShouldRetry(params middleware.RetryParams) bool {
 // ack deadline. After that deadline, the broker redelivers the message even if it is acked, so
 // every delivery would add a copy to the dead-letter topic.
 //
-// It also returns false at shutdown, even if a middleware such as Watermill's Retry has replaced the
-// error with [context.Canceled]. A handler that returns that error without a shutdown has failed.
-func ShouldDeadLetter(err error) bool {
-	return isFailure(err) && (!errors.Is(err, context.Canceled) || pipeline.Blamed(err))
-}
+// It also returns false at shutdown. That includes an unwrapped context.Canceled from a middleware,
+// because Watermill's Retry returns it in place of the handler's error.
+//
+// A poison queue sees only the error. Set the ShouldRetry field of Watermill's Retry to [ShouldRetry],
+// so that Retry does not replace a database outage with a timeout. A circuit breaker's rejections
+// reach a poison queue outside the breaker even during an outage. [DeadLetter] has neither limit.
+func ShouldDeadLetter(err error) bool { return isFailure(err) && !pipeline.IsBareCancel(err) }
 
 // isFailure is [ShouldDeadLetter] for an error that has passed [Interrupted].
 func isFailure(err error) bool {
@@ -60,12 +61,20 @@ func Permanent(err error) error {
 	if errors.As(err, &foreign) {
 		err = unwrapped{err}
 	}
-	return pipeline.Permanent(err)
+	return permanentError{err}
 }
 
 // IsPermanent reports whether err, or an error that it wraps, was marked by [Permanent] or
 // [backoff.Permanent].
-func IsPermanent(err error) bool { return pipeline.IsPermanent(err) }
+func IsPermanent(err error) bool {
+	var own permanentError
+	var foreign *backoff.PermanentError
+	return errors.As(err, &own) || errors.As(err, &foreign)
+}
+
+type permanentError struct{ error }
+
+func (p permanentError) Unwrap() error { return p.error }
 
 // unwrapped hides a backoff.PermanentError from errors.As. Watermill's Retry would otherwise return
 // only the error inside it and drop all wrappers around it.

@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -14,7 +13,6 @@ import (
 
 // outsideMiddlewares runs directly outside the application's middlewares.
 func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
-	handler := &recovery{outages: cmp.Or(s.Outages, new(Outages))}
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.In(msg.Context())
 		if d.Probe != nil && s.Attempts != nil {
@@ -28,13 +26,12 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			}
 			d.Pause.Watched.Store(true)
 		}
-		outage := handler.pending()
 		d.ForgetRuns()
 		produced, err := next(msg)
 		if pausable && d.TakeStopped() { // a paused message is not retried or dead-lettered
 			return nil, delivery.ErrPaused
 		}
-		return produced, handler.verdict(d, msg, outage, err)
+		return produced, s.Outages.verdict(d, msg, err)
 	}
 }
 

@@ -1,11 +1,11 @@
 package pipeline
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/cenkalti/backoff/v5"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -16,9 +16,9 @@ import (
 // can get the same errors from its own calls, for example inbox.ErrInFlight from Erase. This file
 // separates the two wherever an error leaves the application's code.
 
-// Blame makes err count as an attempt, even if it resembles an error of the library's stages.
+// Blame makes err count as an attempt, even if it resembles an error of the library's stages or a shutdown.
 func Blame(err error) error {
-	if err == nil || !inbox.Transient(err) && !isOpError(err) {
+	if err == nil || !inbox.Transient(err) && !isOpError(err) && !IsBareCancel(err) {
 		return err
 	}
 	if errors.Is(err, delivery.ErrPaused) { // the pause of another consumer must not stop this delivery
@@ -63,17 +63,8 @@ func BlameUnexcused(err error) error {
 	return Blame(err)
 }
 
-// Permanent implements middleware.Permanent.
-func Permanent(err error) error { return permanentError{err} }
-
-type permanentError struct{ error }
-
-func (p permanentError) Unwrap() error { return p.error }
-
-// IsPermanent implements middleware.IsPermanent.
-func IsPermanent(err error) bool {
-	return errors.As(err, new(permanentError)) || errors.As(err, new(*backoff.PermanentError))
-}
+// IsBareCancel reports whether err is [context.Canceled] itself, which Watermill's Retry returns at shutdown.
+func IsBareCancel(err error) bool { return err == context.Canceled } //nolint:errorlint // a wrapped error comes from other code
 
 // MapError returns a middleware that passes every error through f.
 func MapError(f func(error) error) message.HandlerMiddleware {

@@ -26,7 +26,7 @@ type Stages struct {
 	CustomID   bool                   // the message ID is not the UUID
 	Redelivery Redelivery             // reruns the stages where a nack would discard the message or loop
 	Pause      *Pause                 // makes the stages obey a pause of the consumer
-	Outages    *Outages               // is shared by the handlers of a router; may be nil
+	Outages    *Outages               // is shared by the handlers of a router; must not be nil
 	// SubscriberTx makes the stages notice a use of watermill-sql's transaction.
 	SubscriberTx *SubscriberTx
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/sony/gobreaker"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -33,8 +34,8 @@ func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 	case inbox.Transient(err):
 	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
 		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
-	case errors.Is(err, context.Canceled):
-		err = blamed{err} // middleware.ShouldDeadLetter takes any other cancellation for a shutdown
+	case IsBareCancel(err):
+		err = Blame(err)
 	}
 	err = Excuse(err)
 	d.FailRun(err)
@@ -45,52 +46,45 @@ func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 // circuit breaker. The zero value is ready to use.
 type Outages struct{ latest atomic.Pointer[time.Time] }
 
-// recoveryLimit is how long after an outage a middleware's rejection may not count. Without a limit, a
-// message that a middleware always rejects would block an ordered subscriber.
-const recoveryLimit = 5 * time.Minute
+// recoveryTime is how long after an outage a circuit breaker's rejections do not count. By default, a
+// breaker stays open for a minute, and again after each failed trial.
+const recoveryTime = 10 * time.Minute
 
-// recovery tracks whether a handler has recovered from the latest outage. Until a message has passed its
-// middlewares again, a circuit breaker among them may be open because of that outage.
-type recovery struct {
-	outages *Outages
-	passed  atomic.Pointer[time.Time] // the latest outage before a run that was not interrupted
-}
-
-// pending returns the latest outage, or nil if the handler has recovered from it.
-func (r *recovery) pending() *time.Time {
-	if latest := r.outages.latest.Load(); latest != r.passed.Load() {
-		return latest
-	}
-	return nil
-}
-
-// verdict returns the result of the application's middlewares, which have returned err. before is the
-// result of pending from before they ran.
-func (r *recovery) verdict(d *delivery.Delivery, msg *message.Message, before *time.Time, err error) error {
+// verdict returns the result of the application's middlewares, which have returned err.
+func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
 	ran, inner := d.LastRun()
-	switch {
-	case interrupted(inner):
+	stopped := interrupted(inner)
+	if stopped {
 		now := time.Now()
-		r.outages.latest.Store(&now)
-	case ran && before != nil && before == r.outages.latest.Load():
-		r.passed.Store(before)
+		o.latest.Store(&now)
 	}
 	switch {
-	case err == nil && interrupted(inner) && msg.Metadata[wm.ReasonForPoisonedKey] == "": // a poison queue would get a copy per run
+	case err == nil && stopped && !poisoned(d, msg): // a poison queue would get a copy per run
 		return fmt.Errorf("%w, and a middleware dropped the error: %w", errHidden, inner)
-	case err == nil:
-		return nil
-	case inbox.Transient(inner) && inbox.Transient(err):
+	case err == nil, inbox.Transient(inner) && inbox.Transient(err):
 		return err
-	case interrupted(inner):
+	case stopped:
 		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err, inner)
 	case inbox.Transient(inner):
 		return fmt.Errorf("the middlewares returned %q: %w", err, inner)
+	case !ran && mayBeBreaker(err) && o.isRecent():
+		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err)
 	}
-	if err = blameMiddlewares(d, err); !ran && !inbox.Transient(err) && !IsPermanent(err) && (recent(before) || recent(r.pending())) {
-		return fmt.Errorf("%w: a middleware rejected the message after an outage: %s", errHidden, err)
-	}
-	return err
+	return blameMiddlewares(d, err)
 }
 
-func recent(outage *time.Time) bool { return outage != nil && time.Since(*outage) < recoveryLimit }
+// poisoned reports whether Watermill's poison queue has published msg during its delivery.
+func poisoned(d *delivery.Delivery, msg *message.Message) bool {
+	return msg.Metadata[wm.ReasonForPoisonedKey] != d.Original.Metadata[wm.ReasonForPoisonedKey]
+}
+
+// mayBeBreaker reports whether err is a rejection by Watermill's CircuitBreaker, or the timeout that
+// Watermill's Retry returns in its place.
+func mayBeBreaker(err error) bool {
+	return errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) || errors.Is(err, context.DeadlineExceeded)
+}
+
+func (o *Outages) isRecent() bool {
+	latest := o.latest.Load()
+	return latest != nil && time.Since(*latest) < recoveryTime
+}

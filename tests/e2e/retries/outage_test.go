@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -144,15 +145,35 @@ func TestA19_BreakerThatAnotherHandlersOutageHasOpened(t *testing.T) {
 	})
 }
 
-func TestB6_RejectionCountsAgainAfterAnOutage(t *testing.T) {
+// After its first successful trial, a half-open breaker still rejects concurrent messages.
+func TestA19_HalfOpenBreakerSpendsNoAttempt(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		end, commit := a.beginOutage(), a.handler
+		a.handler = func(m *message.Message) error {
+			time.Sleep(time.Duration(len(m.UUID)) * 100 * time.Millisecond)
+			return commit(m)
+		}
+		b := a.start(wm.NewCircuitBreaker(gobreaker.Settings{MaxRequests: 3}).Middleware, wm.Timeout(2*time.Second))
+		var want []string
+		for n := range 10 {
+			want = append(want, strings.Repeat("m", n+1))
+			b.redeliver(msg(want[n]), new(atomic.Int64))
+			advance(100 * time.Millisecond)
+		}
+		advance(10 * time.Second)
+		end()
+		advance(5 * time.Minute)
+		assert.ElementsMatch(t, want, a.finish())
+	})
+}
+
+func TestB6_RejectionCountsAfterAnOutage(t *testing.T) {
 	for name, test := range map[string]struct {
 		rejection error
-		passes    bool
 		wait      time.Duration
 	}{
-		"a message has passed": {rejection: errDown, passes: true},
-		"permanent error":      {rejection: middleware.Permanent(errDown)},
-		"no message passes":    {rejection: errDown, wait: 5 * time.Minute},
+		"validation error": {rejection: errDown},
+		"open breaker":     {rejection: gobreaker.ErrOpenState, wait: 10 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, func(t *testing.T, a *app) {
@@ -165,15 +186,23 @@ func TestB6_RejectionCountsAgainAfterAnOutage(t *testing.T) {
 				}))
 				require.False(t, b.acked(b.push(msg("m1"))))
 				end()
-				if test.passes {
-					b.send(msg("m1"))
-				}
 				b.redeliver(msg("bad"), new(atomic.Int64))
 				advance(test.wait + 2*time.Second)
-				assert.Contains(t, a.finish(), "refund bad")
+				assert.Equal(t, []string{"refund bad"}, a.finish())
 			})
 		})
 	}
+}
+
+func TestA19_RequeuedPoisonMessageSurvivesADroppedError(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		end := a.beginOutage()
+		a.start(replacing(nil), wm.Timeout(2*time.Second)).redeliver(msg("m1", wm.ReasonForPoisonedKey, "declined"), new(atomic.Int64))
+		advance(time.Minute)
+		end()
+		advance(time.Minute)
+		assert.Equal(t, []string{"m1"}, a.finish())
+	})
 }
 
 func TestB6_HandlerThatExceedsATimeoutAroundRetryFails(t *testing.T) {
@@ -186,7 +215,7 @@ func TestB6_HandlerThatExceedsATimeoutAroundRetryFails(t *testing.T) {
 }
 
 func TestA20_FilteredPoisonQueueIgnoresAShutdown(t *testing.T) {
-	for name, failure := range map[string]error{"canceled": context.Canceled, "other error": errDown} {
+	for name, failure := range map[string]error{"canceled": context.Canceled, "wrapped": fmt.Errorf("call: %w", context.Canceled), "other error": errDown} {
 		for _, retry := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/Retry=", retry), func(t *testing.T) {
 				inMemory(t, func(t *testing.T, a *app) {
