@@ -41,12 +41,13 @@ import (
 // at startup if it cannot unwrap the store. Giving up lets an operator bypass a failing hook.
 //
 // A duplicate of a processed message does not become dead, so it runs no hook. The same applies to a
-// delivery that has lost its lease. A message that a middleware rejects can become dead, but runs no
-// hook if the idempotency key that it had before the middlewares is processed or has run the hook.
-//
-// A message whose ID starts with "reused-" may be a duplicate, so it never runs the hook. If a middleware changes IDs or splits messages, a duplicate may
+// delivery that has lost its lease. If a middleware changes IDs or splits messages, a duplicate may
 // be indistinguishable from a partly processed message. It then becomes dead without the hook, also in
 // its replays.
+//
+// A message that a middleware rejects becomes dead without the hook if the idempotency key that it had
+// before the middlewares is processed, or has run the hook. A message whose ID starts with "reused-"
+// may be a duplicate, so it never runs the hook.
 //
 // Do not commit or roll back the transaction. A rollback is a failure of the hook. After a commit,
 // the message is dead and the hook is not retried, even if it returns an error.

@@ -46,8 +46,8 @@ type Details struct {
 	// the ID of the row. A hook that has committed under FormerID does not run again either.
 	// Both apply only if Bury receives a message with RowID.
 	MessageID, FormerID, RowID string
-	// KeysStable is set if messages have passed the application's middlewares, and none has changed its
-	// tenant or idempotency key there.
+	// KeysStable is set if messages with an idempotency key have passed the application's middlewares,
+	// which have changed no tenant or idempotency key.
 	KeysStable bool
 	// Uncounted makes Postpone leave the failure count and the history unchanged.
 	Uncounted bool

@@ -14,6 +14,7 @@ type changes struct{ consumers sync.Map }
 type observed struct {
 	id, sameID atomic.Bool // a delivery's ID was changed, and a delivery's ID was not
 	key        atomic.Bool // a delivery's tenant or idempotency key was changed
+	sameKey    atomic.Bool // a delivery had an idempotency key, and neither it nor its tenant was changed
 	splitting  atomic.Bool // see [Resolver.SetSplitting]
 }
 
@@ -44,7 +45,7 @@ func (c *changes) always(consumer string) bool {
 // keysStable implements [delivery.Details.KeysStable].
 func (c *changes) keysStable(consumer string) bool {
 	o := c.of(consumer)
-	return o.sameID.Load() && !o.key.Load()
+	return o.sameKey.Load() && !o.key.Load()
 }
 
 // Observe compares the identity with which d entered and the identity that reached the inbox stage.
@@ -57,6 +58,8 @@ func (v *Resolver) Observe(d *delivery.Delivery) (firstChangedID bool) {
 	o, entry := v.changes.of(key.Consumer), d.Entry().Key
 	if key.Tenant != entry.Tenant || key.IdempotencyKey != entry.IdempotencyKey {
 		o.key.Store(true)
+	} else if key.IdempotencyKey != "" && !o.sameKey.Load() {
+		o.sameKey.Store(true)
 	}
 	if key.MessageID != entry.MessageID {
 		return !o.id.Swap(true)

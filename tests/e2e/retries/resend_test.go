@@ -120,10 +120,12 @@ func TestB14_ProvisionalKeyProtectsAProcessedMessage(t *testing.T) {
 func TestB14_RejectedMessagesShareAHookOnlyWithinATenant(t *testing.T) {
 	for name, test := range map[string]struct {
 		owners [3]string
+		first  string // the key of the message that passes
 		want   []string
 	}{
-		"no middleware sets a tenant":  {want: []string{"m1"}},
-		"a middleware sets the tenant": {owners: [3]string{"a", "a", "b"}, want: []string{"m1", "m2"}},
+		"no middleware sets a tenant":  {first: "k0", want: []string{"m1"}},
+		"a middleware sets the tenant": {owners: [3]string{"a", "a", "b"}, first: "k0", want: []string{"m1", "m2"}},
+		"no key has passed yet":        {owners: [3]string{"", "a", "b"}, want: []string{"m1", "m2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
@@ -133,7 +135,7 @@ func TestB14_RejectedMessagesShareAHookOnlyWithinATenant(t *testing.T) {
 					return owner, m.Metadata["key"]
 				}
 				h, b := a.addHook(), a.start(before(authenticate))
-				b.send(msg("m0", "key", "k0", "owner", test.owners[0]), expired("m1", "owner", test.owners[1]), expired("m2", "owner", test.owners[2]))
+				b.send(msg("m0", "key", test.first, "owner", test.owners[0]), expired("m1", "owner", test.owners[1]), expired("m2", "owner", test.owners[2]))
 				assert.Equal(t, test.want, h.commits.all())
 				assert.Len(t, a.dead(), 2)
 			})
