@@ -39,7 +39,23 @@ var SQLite = Dialect{
 // failover. With any pool, a binlog_format of STATEMENT fails every write and the CLI's check, and
 // startup warns about it. sql_safe_updates is supported.
 //
-// A transaction that the application owns may run at Repeatable Read; see docs/databases.md.
+// A transaction that the application owns may run at Repeatable Read. The library then reads its
+// snapshot, so Cancel and Reschedule do not find a newer message. If Accept stores a message whose ID
+// became dead after the snapshot, the dead row remains. It is listed only if the new message also
+// becomes dead.
+//
+// In these cases, other messages can wait until that transaction ends. Read Committed avoids them:
+//   - A call fails after it has inserted a row.
+//   - On MySQL, a single message for the outbox or for TryBegin has a new ID and a known idempotency key.
+//   - The outbox's Cancel or Reschedule is too late for a message that was claimed after the snapshot.
+//     The forwarder then cannot finish that batch.
+//   - Erase erases an inbox message in that transaction. Recording another message's failure can then wait.
+//   - Resume finds 1,000 or more failing messages. If it finds no pause, Pause can wait.
+//
+// At Serializable, every read locks gaps, so unrelated transactions can deadlock.
+//
+// At any level, the inbox's Cancel and Reschedule wait about 300 ms before they report a claimed message
+// as running. They are also too late if a lease renewal locks the message for longer.
 var MySQL = Dialect{
 	Name:       "mysql",
 	SQL:        sub("mysql"),

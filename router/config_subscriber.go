@@ -150,7 +150,9 @@ type SubscriberConfig struct {
 	// On an ordered subscriber, a message with an empty key waits for a failed message of its
 	// partition that also has an empty key.
 	//
-	// A panic is logged, and the message keeps the order of its Kafka record's key, or else of its topic.
+	// A panic is logged. On Kafka, the record's key then orders the message, so it keeps its order with
+	// other messages only if OrderingKey returns that key. Its partition applies instead if the record has
+	// no key, or with partition order. On other brokers, the message is ordered with its whole topic.
 	OrderingKey func(*message.Message) string
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for this subscriber.
 	// Both default to [Auto], which uses the router's setting.
