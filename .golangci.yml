@@ -235,6 +235,8 @@ linters:
             - $gostd
             - go.opentelemetry.io/otel/metric$
             - github.com/ThreeDotsLabs/watermill/message$
+            - github.com/ThreeDotsLabs/watermill/message/router/middleware
+            - github.com/sony/gobreaker # the errors of Watermill's CircuitBreaker
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal
             - github.com/watermill-inbox/watermill-inbox/outboxstore$

@@ -50,7 +50,8 @@ type Outages struct{ latest atomic.Pointer[time.Time] }
 // breaker stays open for a minute, and again after each failed trial.
 const recoveryTime = 10 * time.Minute
 
-// verdict returns the result of the application's middlewares, which have returned err.
+// verdict returns the result of the application's middlewares, which have returned err. An error
+// that does not count is only quoted, because it may be marked as permanent.
 func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
 	ran, inner := d.LastRun()
 	stopped := interrupted(inner)
@@ -64,11 +65,11 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 	case err == nil, inbox.Transient(inner) && inbox.Transient(err):
 		return err
 	case stopped:
-		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err, inner)
+		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
 	case inbox.Transient(inner):
-		return fmt.Errorf("the middlewares returned %q: %w", err, inner)
+		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
 	case !ran && mayBeBreaker(err) && o.isRecent():
-		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err)
+		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
 	}
 	return blameMiddlewares(d, err)
 }

@@ -430,7 +430,7 @@ func TestB1_LateDeadRowDoesNotAffectItsSuccessor(t *testing.T) {
 	replay := func(want int, seqs ...int64) {
 		changed, err := s.in.ReplayDead(t.Context(), seqs...)
 		require.NoError(t, err)
-		require.EqualValues(t, want, changed.Changed)
+		require.Equal(t, want, changed.Changed)
 	}
 
 	_, successor := supersede("canceled")
