@@ -53,9 +53,6 @@ var SQLite = Dialect{
 //   - Resume finds 1,000 or more failing messages. If it finds no pause, Pause can wait.
 //
 // At Serializable, every read locks gaps, so unrelated transactions can deadlock.
-//
-// At any level, the inbox's Cancel and Reschedule wait about 300 ms before they report a claimed message
-// as running. They are also too late if a lease renewal locks the message for longer.
 var MySQL = Dialect{
 	Name:       "mysql",
 	SQL:        sub("mysql"),

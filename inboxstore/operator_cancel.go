@@ -38,6 +38,9 @@ import (
 // message, Cancel is too late once either has started.
 //
 // A canceled message's payload is retained like that of a processed message.
+//
+// Except on SQLite, Cancel waits about 300 ms before it reports a claimed message as running, because
+// a lease renewal also locks the message.
 func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
 	return s.change(ctx, changeRequest{consumer: consumer, id: messageID, cancel: true})
 }

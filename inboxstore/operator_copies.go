@@ -222,8 +222,9 @@ func (s *Store) lockQueued(ctx context.Context, tx optional.Tx, c *copies) error
 	return s.lockCopies(ctx, tx, c, c.queued())
 }
 
-// On MySQL, unclaim cannot tell a handler's lock from that of a lease renewal or release. Those end
-// quickly, so unclaim is retried with backoff, for about 300 ms in total.
+// unclaim cannot tell a handler's lock from that of a lease renewal or release. Those end quickly, so
+// unclaim is retried with backoff, for about 300 ms in total. Waiting for the lock could deadlock with
+// a release. SQLite has one writer at a time, and needs no retry.
 const (
 	unclaimRetries = 6
 	unclaimBackoff = 5 * time.Millisecond
@@ -239,7 +240,7 @@ func (s *Store) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int6
 		if err := s.lockCopies(ctx, tx, c, nil); err != nil {
 			return false, err
 		}
-		if retries == unclaimRetries || s.work.Dialect().Name != dialect.MySQL.Name {
+		if retries == unclaimRetries || s.work.Dialect().Name == dialect.SQLite.Name {
 			return false, nil
 		}
 		if !timeutil.Sleep(ctx, unclaimBackoff<<retries) {

@@ -38,19 +38,12 @@ SELECT metadata FROM inbox_stored WHERE seq = $1::bigint AND state = $2::text FO
 
 -- Ends the lease of a message that is claimed but has not started, and takes back the claim's count.
 -- It affects no row if the lease owner lacks the suffix (see start in fence.sql), or if the row is
--- locked by the transaction of its handler.
---
--- The lock modes tell a handler from a subscriber. Claims, renewals and releases lock the row FOR
--- UPDATE, so FOR KEY SHARE waits for them. The fence takes a weaker lock, which only the second
--- locking clause conflicts with.
+-- locked, as it is by the transaction of its handler.
 --
 -- Arguments: $1 sequence number, $2 suffix.
 -- name: unclaim
 UPDATE inbox_stored SET state = 'accepted', attempt = attempt - 1, receipt = NULL, lease_owner = NULL, lease_until = NULL
-WHERE seq = (SELECT seq FROM inbox_stored
-             WHERE seq = (SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND strpos(lease_owner, $2::text) > 0 FOR KEY SHARE)
-               AND strpos(lease_owner, $2::text) > 0
-             FOR NO KEY UPDATE SKIP LOCKED);
+WHERE seq = (SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND strpos(lease_owner, $2::text) > 0 FOR UPDATE SKIP LOCKED);
 
 -- Sets the due time of a locked row.
 --

@@ -498,10 +498,7 @@ UPDATE outbox_messages AS o
 SET state = 'pending', receipt = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
     due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
-WHERE o.seq = g.seq AND o.receipt = g.receipt AND o.seq = ANY (ARRAY(
-    SELECT o.seq FROM g JOIN outbox_messages AS o ON o.seq = g.seq AND o.receipt = g.receipt
-    WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.state = 'leased'
-    FOR UPDATE OF o))
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current

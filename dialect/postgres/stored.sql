@@ -358,7 +358,7 @@ claimed AS (
 -- Arguments: $1 JSON array of {seq, receipt, delay}, where receipt is the lease token.
 --
 -- The condition seq = ANY (ARRAY(…)) makes the planner use the primary key, here and in the
--- statements below; see complete_claims in outbox.sql. See unclaim in inbox_cancel.sql for FOR UPDATE.
+-- statements below; see complete_claims in outbox.sql.
 -- name: release
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, receipt text, delay bigint, unused int)
@@ -367,10 +367,7 @@ UPDATE inbox_stored AS o
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, attempt = o.attempt - coalesce(g.unused, 0),
     due_at = CASE WHEN g.delay > 0 THEN greatest(o.due_at, now() + g.delay * interval '1 microsecond') ELSE o.due_at END
 FROM g
-WHERE o.seq = g.seq AND o.receipt = g.receipt AND o.seq = ANY (ARRAY(
-    SELECT o.seq FROM g JOIN inbox_stored AS o ON o.seq = g.seq AND o.receipt = g.receipt
-    WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.state = 'leased'
-    FOR UPDATE OF o))
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt AND o.state = 'leased'
 RETURNING o.seq;
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current

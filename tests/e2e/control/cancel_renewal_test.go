@@ -82,7 +82,7 @@ func (f inboxFixture) aroundUnclaim(fn func(run func())) inboxFixture {
 }
 
 // duringWrite returns a fixture that finds its row locked by write. The write commits once the
-// fixture waits for that lock, or has skipped the row.
+// fixture has skipped the row.
 func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) inboxFixture {
 	return f.aroundUnclaim(func(run func()) {
 		locked, skipped := make(chan struct{}), make(chan struct{})
@@ -90,13 +90,7 @@ func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) i
 		writer.Go(func() {
 			_, err := write(f.queueWith(func() {
 				close(locked)
-				for !f.waitsForLock() {
-					select {
-					case <-skipped:
-						return
-					case <-time.After(time.Millisecond):
-					}
-				}
+				<-skipped
 			}))
 			assert.NoError(f.t, err)
 		})
@@ -109,14 +103,6 @@ func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) i
 		close(skipped)
 		writer.Wait()
 	})
-}
-
-func (f inboxFixture) waitsForLock() (waits bool) {
-	if f.work.Dialect().Name == "postgres" {
-		const query = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
-		assert.NoError(f.t, f.db.QueryRowContext(f.t.Context(), query).Scan(&waits))
-	}
-	return waits
 }
 
 func TestF3_WritesOfTheSubscriberDoNotMakeAChangeTooLate(t *testing.T) {
@@ -155,7 +141,6 @@ func TestF3_WritesOfTheSubscriberDoNotMakeAChangeTooLate(t *testing.T) {
 	}, "postgres", "mariadb") // SQLite has one writer at a time
 }
 
-// The fence must not take a lock that unclaim waits for.
 func TestF3_CancelDoesNotWaitForAFencedMessage(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
