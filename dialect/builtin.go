@@ -41,8 +41,8 @@ var SQLite = Dialect{
 //
 // A transaction that the application owns may run at Repeatable Read. The library then reads its
 // snapshot, so Cancel and Reschedule do not find a newer message. If Accept stores a message whose ID
-// became dead after the snapshot, the dead row remains. It is listed only if the new message also
-// becomes dead.
+// became dead after the snapshot, the dead row remains. It is listed only if an operator gives up
+// on the new message.
 //
 // In these cases, other messages can wait until that transaction ends. Read Committed avoids them:
 //   - A call fails after it has inserted a row.

@@ -8,7 +8,7 @@ inbox_stored
 
 -- Whether the dead row o has a successor: another row with its ID that is not dead, or that became
 -- dead later. This happens if Accept runs at Repeatable Read, and o was committed after the snapshot.
--- Only the successor can be replayed.
+-- Replaying both rows as accepted messages would run both.
 -- part: superseded
 ((SELECT 1 FROM inbox_stored AS s FORCE INDEX (inbox_stored_id) WHERE s.consumer = o.consumer AND s.message_id = o.message_id
   AND (s.state <> 'dead' OR (s.finished_at, s.seq) > (o.finished_at, o.seq)) LIMIT 1) IS NOT NULL)

@@ -22,7 +22,8 @@ WHERE o.receipt = g.receipt AND o.state = 'leased';
 
 -- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
 -- token is no longer current. It also deletes the message's inbox row, so that a replay or a new
--- Accept of the message is not treated as a duplicate.
+-- Accept of the message is not treated as a duplicate. An earlier dead row with the ID is deleted;
+-- see superseded in dead.sql.
 --
 -- Arguments: $1 sequence number, $2 lease token, $3 error text, $4 number of failed deliveries.
 -- name: fence_bury
@@ -30,6 +31,9 @@ SELECT seq FROM inbox_stored WHERE seq = $1 AND receipt = $2 AND state = 'leased
 DELETE m, k FROM inbox_stored AS o STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
 {with_key}
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased' AND m.state = 'a';
+DELETE d FROM inbox_stored AS o FORCE INDEX (PRIMARY)
+STRAIGHT_JOIN inbox_stored AS d FORCE INDEX (inbox_stored_id) ON d.consumer = o.consumer AND d.message_id = o.message_id AND d.state = 'dead'
+WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';
 UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
 SET o.state = 'dead', o.finished_at = {now}, o.lane = NULL, o.last_error = $3, o.rejections = $4, {unleased}
 WHERE o.seq = $1 AND o.receipt = $2 AND o.state = 'leased';

@@ -433,7 +433,20 @@ func TestB1_LateDeadRowDoesNotAffectItsSuccessor(t *testing.T) {
 		require.Equal(t, want, changed.Changed)
 	}
 
-	_, successor := supersede("canceled")
+	_, successor := supersede("failed")
+	subscriber, err := inboxstore.NewSubscriber(s.in, inboxstore.SubscriberConfig{Consumer: "billing"})
+	require.NoError(t, err)
+	messages, err := subscriber.Subscribe(t.Context(), "billing")
+	require.NoError(t, err)
+	msg := <-messages
+	require.NoError(t, s.in.Bury(msg.Context(), inbox.Dead{Consumer: "billing", MessageID: "failed", Error: "declined"}))
+	msg.Ack()
+	require.NoError(t, subscriber.Close())
+	require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_stored`))
+	_, err = s.in.DiscardDead(t.Context(), successor)
+	require.NoError(t, err)
+
+	_, successor = supersede("canceled")
 	for range 2 {
 		s.run(nil, change("inbox.Cancel", inbox.StateCanceled), "canceled")
 	}
@@ -447,7 +460,7 @@ func TestB1_LateDeadRowDoesNotAffectItsSuccessor(t *testing.T) {
 	require.Equal(t, old, number(`state = 'dead'`))
 
 	supersede("erased")
-	_, err := s.in.Erase(t.Context(), inbox.Erasure{MessageID: "erased"})
+	_, err = s.in.Erase(t.Context(), inbox.Erasure{MessageID: "erased"})
 	require.NoError(t, err)
 	require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_stored WHERE message_id = 'erased'`))
 	require.Zero(t, count(t, db, `SELECT LENGTH(payload) FROM inbox_stored WHERE message_id = 'erased'`))
