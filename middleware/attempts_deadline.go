@@ -176,9 +176,8 @@ func (e *executor) noteOverdue(result error) {
 		return
 	}
 	key, identified := d.Confirmed()
-	_, inner := d.LastRun()
 	m := &overdueMessage{
-		id: e.record.Key.MessageID, rowID: e.rowID, err: cmp.Or(inner, cause), ctxCause: context.Cause(e.ctx),
+		id: e.record.Key.MessageID, rowID: e.rowID, err: cmp.Or(d.Runs().LastErr, cause), ctxCause: context.Cause(e.ctx),
 		payload: e.digest(e.record.Key, nil), content: e.contentDigest(), key: e.digest(key, nil),
 	}
 	m.slow.Store(!identified)

@@ -63,8 +63,7 @@ type Delivery struct {
 	firstID      *string   // see IsFirst
 	outcome      Outcome
 	cause        error
-	runErr       error // see LastRun
-	ran          bool
+	runs         Runs
 	failedInside bool
 	passedInside bool
 
@@ -462,30 +461,39 @@ func (d *Delivery) Outcome() (Outcome, error) {
 	return d.outcome, d.cause
 }
 
+// Runs describes the calls that the application's middlewares have made to the next stage.
+type Runs struct {
+	Started bool  // there was a call
+	LastErr error // as the middlewares received it; nil after a panic
+	Failed  bool  // a call has returned an error that counts as an attempt
+}
+
 // ForgetRuns is called before the application's middlewares run.
-func (d *Delivery) ForgetRuns() { d.setRun(false, nil) }
+func (d *Delivery) ForgetRuns() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.runs = Runs{}
+}
 
 // StartRun records that the application's middlewares have passed the message on. d may be nil.
-func (d *Delivery) StartRun() { d.setRun(true, nil) }
+func (d *Delivery) StartRun() { d.EndRun(nil) }
 
-// FailRun records the error that the application's middlewares receive. d may be nil.
-func (d *Delivery) FailRun(err error) { d.setRun(true, err) }
-
-func (d *Delivery) setRun(ran bool, err error) {
+// EndRun records the error that the application's middlewares receive. d may be nil.
+func (d *Delivery) EndRun(err error) {
 	if d == nil {
 		return
 	}
+	failed := err != nil && !inbox.Transient(err)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ran, d.runErr = ran, err
+	d.runs = Runs{Started: true, LastErr: err, Failed: d.runs.Failed || failed}
 }
 
-// LastRun reports whether the application's middlewares have passed the message on, and returns the
-// error of the last such run. The error is nil after a panic.
-func (d *Delivery) LastRun() (ran bool, err error) {
+// Runs returns the runs since ForgetRuns.
+func (d *Delivery) Runs() Runs {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.ran, d.runErr
+	return d.runs
 }
 
 // Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt,

@@ -165,7 +165,11 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 	case errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil:
 		// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
 		d.Shortened.Store(true)
-		return s.Redelivery.hold(ctx, minRedeliveryDelay, r.began.Add(s.Redelivery.NackHold))
+		delay := minRedeliveryDelay
+		if errors.Is(err, errDropped) { // the middleware may act on each failure, for example by publishing a copy
+			delay = r.delay(maxDiscardDelay)
+		}
+		return s.Redelivery.hold(ctx, delay, r.began.Add(s.Redelivery.NackHold))
 	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
 		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
 	}

@@ -17,11 +17,14 @@ import (
 
 // The application's middlewares can replace or drop an error. Watermill's Retry returns the context's
 // error, and its CircuitBreaker returns its own. Whether a failure counts is therefore decided from
-// [delivery.Delivery.LastRun], which is recorded inside those middlewares.
+// [delivery.Delivery.Runs], which is recorded inside those middlewares.
 
-// errHidden marks an interruption that the application's middlewares have not returned. The message
-// stays unacked and runs again; see [Stages.awaitRedelivery].
-var errHidden = fmt.Errorf("%w", inbox.ErrInterrupted)
+var (
+	// errHidden marks an interruption that the application's middlewares have not returned. The message
+	// stays unacked and runs again; see [Stages.awaitRedelivery].
+	errHidden  = fmt.Errorf("%w", inbox.ErrInterrupted)
+	errDropped = fmt.Errorf("%w, and a middleware dropped the error", errHidden)
+)
 
 // interrupted reports whether a run ended in an outage, a wait for the pool or a canceled delivery.
 func interrupted(err error) bool {
@@ -38,7 +41,7 @@ func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 		err = Blame(err)
 	}
 	err = Excuse(err)
-	d.FailRun(err)
+	d.EndRun(err)
 	return err
 }
 
@@ -53,7 +56,12 @@ const recoveryTime = 10 * time.Minute
 // verdict returns the result of the application's middlewares, which have returned err. An error
 // that does not count is only quoted, because it may be marked as permanent.
 func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
-	ran, inner := d.LastRun()
+	runs := d.Runs()
+	inner := runs.LastErr
+	// A timeout around a retry middleware can always expire before the last retry of a failing handler.
+	if runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil {
+		return blameMiddlewares(d, err)
+	}
 	stopped := interrupted(inner)
 	if stopped {
 		now := time.Now()
@@ -61,14 +69,14 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 	}
 	switch {
 	case err == nil && stopped && !poisoned(d, msg): // a poison queue would get a copy per run
-		return fmt.Errorf("%w, and a middleware dropped the error: %w", errHidden, inner)
+		return fmt.Errorf("%w: %w", errDropped, inner)
 	case err == nil, inbox.Transient(inner) && inbox.Transient(err):
 		return err
 	case stopped:
 		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
 	case inbox.Transient(inner):
 		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
-	case !ran && mayBeBreaker(err) && o.isRecent():
+	case !runs.Started && mayBeBreaker(err) && o.isRecent():
 		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
 	}
 	return blameMiddlewares(d, err)
@@ -82,7 +90,8 @@ func poisoned(d *delivery.Delivery, msg *message.Message) bool {
 // mayBeBreaker reports whether err is a rejection by Watermill's CircuitBreaker, or the timeout that
 // Watermill's Retry returns in its place.
 func mayBeBreaker(err error) bool {
-	return errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) || errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) ||
+		err == context.DeadlineExceeded //nolint:errorlint // a wrapped timeout is a middleware's own failure
 }
 
 func (o *Outages) isRecent() bool {

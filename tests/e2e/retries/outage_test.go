@@ -173,6 +173,7 @@ func TestB6_RejectionCountsAfterAnOutage(t *testing.T) {
 		wait      time.Duration
 	}{
 		"validation error": {rejection: errDown},
+		"remote timeout":   {rejection: fmt.Errorf("authenticate: %w", context.DeadlineExceeded)},
 		"open breaker":     {rejection: gobreaker.ErrOpenState, wait: 10 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -210,6 +211,16 @@ func TestB6_HandlerThatExceedsATimeoutAroundRetryFails(t *testing.T) {
 		a.beginOutage()()
 		a.handler = func(m *message.Message) error { <-m.Context().Done(); return m.Context().Err() }
 		a.start(wm.Timeout(2*time.Second), stockRetry()).send(msg("m1"))
+		assert.Equal(t, []string{"refund m1"}, a.finish())
+	})
+}
+
+func TestB6_TimeoutBeforeTheLastRetryDoesNotHideAFailure(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.beginOutage()()
+		a.down.Store(true)
+		slow := before(func(*message.Message) error { time.Sleep(900 * time.Millisecond); return nil })
+		a.start(wm.Timeout(2*time.Second), stockRetry(), slow).send(msg("m1"))
 		assert.Equal(t, []string{"refund m1"}, a.finish())
 	})
 }
