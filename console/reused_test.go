@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -26,6 +27,7 @@ func TestE2_ReplayOfAllMatchingSkipsReusedRows(t *testing.T) {
 	reused := []string{b.reused(t, "paid", 1), b.reused(t, "paid", 2)}
 	for _, filter := range []string{"", "&consumer=billing", "&group=no+rate"} {
 		b.die(t, "billing", "failed"+filter, "no rate")
+		time.Sleep(2 * time.Millisecond) // the action selects by age, and SQLite's clock counts milliseconds
 		question := b.get(t, "confirm?box=inbox&action=replay&all=1"+filter, http.StatusOK)
 		require.Contains(t, question, "Replay <strong>1</strong> message")
 		require.Contains(t, question, "The replay skips <strong>2</strong> reused- rows")
