@@ -2,6 +2,9 @@ package mysql_test
 
 import (
 	"database/sql"
+	"os"
+	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,13 +30,20 @@ func TestD3_ControlsOfReleaseF43aed7(t *testing.T) {
 	controls.Verify(t, dialect.MySQL, func(t *testing.T) *sql.DB { return restoreDump(t, "f43aed7") })
 }
 
+// expressionDefault matches a default that MariaDB dumps without the parentheses that MySQL requires.
+var expressionDefault = regexp.MustCompile(`DEFAULT (timestampdiff\(.*\))`)
+
 // restoreDump returns a migrated copy of the database that a release has filled.
 func restoreDump(t *testing.T, release string) *sql.DB {
 	dsn := servicetest.MySQLDSN(t)
 	loader, err := sql.Open("mysql", dsn+"?multiStatements=true")
 	require.NoError(t, err)
 	defer loader.Close()
-	backlog.Restore(t, loader, dialect.MySQL, "../../compat/testdata/"+release+"/mariadb.sql")
+	dump, err := os.ReadFile("../../compat/testdata/" + release + "/mariadb.sql")
+	require.NoError(t, err)
+	portable := filepath.Join(t.TempDir(), "dump.sql")
+	require.NoError(t, os.WriteFile(portable, expressionDefault.ReplaceAll(dump, []byte("DEFAULT ($1)")), 0o600))
+	backlog.Restore(t, loader, dialect.MySQL, portable)
 
 	db, err := mysqluow.Open(dsn)
 	require.NoError(t, err)
