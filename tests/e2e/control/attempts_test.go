@@ -232,9 +232,9 @@ func TestE10_LockedHistoryDoesNotBlockAFailure(t *testing.T) {
 func TestF7_FailuresAreStoredWithoutTheHistory(t *testing.T) {
 	t.Parallel()
 	d := unmigrated(t, "sqlite")
-	s := d.stores()
+	s := storesOf(d)
 	attemptsFail(t, s, "m", "error")
-	require.NoError(t, d.stores().inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "error", Attempts: 1}))
+	require.NoError(t, storesOf(d).inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "error", Attempts: 1}))
 	attemptsAppend(t, s, "m")
 	attemptsReject(t, s, "error")
 	historyAwait(t, s, 3, `SELECT (SELECT attempts FROM inbox_failures) + (SELECT count(*) FROM inbox_stored) + (SELECT rejections FROM outbox_messages)`)
@@ -246,7 +246,7 @@ func TestF7_FailuresAreStoredWithoutTheHistory(t *testing.T) {
 		require.ErrorIs(t, err, errors.ErrUnsupported)
 	}
 
-	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 	for deadline := time.Now().Add(time.Minute); len(attemptTexts(t, s.inbox, "billing", "m")) == 0; time.Sleep(250 * time.Millisecond) {
 		require.True(t, time.Now().Before(deadline), "the history must start without a restart")
 		attemptsFail(t, s, "m", "error")

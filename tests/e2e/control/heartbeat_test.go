@@ -58,11 +58,11 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			d := migrated(t, engine)
+			d := databases.Fresh(t, engine)
 			dsn, grantNew := optionalRole(t, d)
 			grantNew(optionalAll)
-			require.NoError(t, migrate.BackTo(t.Context(), d.db, d.dialect, 5))
-			work, log := optionalWork(t, *d, dsn), testlog.New()
+			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 5))
+			work, log := optionalWork(t, d, dsn), testlog.New()
 			start := func() (stop func()) {
 				store := inboxstore.New(work)
 				r, err := router.New(router.Config{Inbox: store, EnableInbox: router.On, Strict: true, Service: "shop", Name: "eu"}, log)
@@ -73,7 +73,7 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 			table := activity.NewRouters(work)
 			require.ErrorIs(t, table.Write(t.Context(), activity.Heartbeat{}, true), errors.ErrUnsupported)
 			start()()
-			require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 			if engine == "postgres" { // MariaDB retains the privileges on a dropped table
 				require.ErrorIs(t, table.Write(t.Context(), activity.Heartbeat{}, true), errors.ErrUnsupported)
 			}
@@ -92,7 +92,7 @@ func TestE11_HeartbeatHasThePurgeLag(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
-		s := migrated(t, "sqlite").stores()
+		s := storesOf(databases.Fresh(t, "sqlite"))
 		_, err := s.db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'old')`)
 		require.NoError(t, err)
 		historyAge(t, s, "inbox_messages", 10, "recorded_at")

@@ -307,7 +307,7 @@ func TestF7_InboxCancelAndEraseNeedTheMigration(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			d := unmigrated(t, engine)
-			f, ctx := newInboxFixture(t, d.stores()), t.Context()
+			f, ctx := newInboxFixture(t, storesOf(d)), t.Context()
 			messages, _ := f.subscribe()
 			f.accept("processed", "", 0)
 			f.process(messages, "processed")
@@ -326,7 +326,7 @@ func TestF7_InboxCancelAndEraseNeedTheMigration(t *testing.T) {
 			_, err := f.store.Purge(ctx, inboxstore.Retention{Stored: time.Hour}, 10)
 			require.NoError(t, err)
 
-			require.NoError(t, migrate.Up(ctx, d.db, d.dialect))
+			require.NoError(t, migrate.Up(ctx, d.DB, d.Dialect))
 			f.cancel(ctx, "scheduled", true, inbox.StateCanceled)
 			f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 2, Errors: 1})
 		})

@@ -20,15 +20,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // withRealClock is like cancelOnStores, for a scenario that closes a router.
 func withRealClock(t *testing.T, run scenario) {
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()
-		work := uow.NewMemory()
-		run(t, stores{work: work, inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work)})
+		run(t, memoryStores(t))
 	})
 	onSQL(t, run)
 }

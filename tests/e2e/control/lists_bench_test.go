@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/console"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 // BenchmarkPages measures the console's pages with WATERMILL_INBOX_ROWS rows, 10,000 by default, in
@@ -32,7 +33,7 @@ func BenchmarkPages(b *testing.B) {
 	}
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		b.Run(engine, func(b *testing.B) {
-			d, now := migrated(b, engine), time.Now()
+			d, now := databases.Fresh(b, engine), time.Now()
 			listsFill(b, d, rows, now)
 			fmt.Printf("%s: loaded in %s\n", engine, time.Since(now).Round(time.Second))
 			listsMeasure(b, d, now)
@@ -131,8 +132,8 @@ func (l listsLoader) activity(box string, names ...string) (statements []string)
 
 // listsFill loads the inbox and the outbox concurrently. The inbox has ten consumers, or fewer if
 // their backlogs would otherwise stay below the limit of the console's counts.
-func listsFill(t testing.TB, d *database, rows int, now time.Time) {
-	l := listsLoader{engine: d.engine, now: now, consumers: min(max(rows/5/12_500, 1), 10)}
+func listsFill(t testing.TB, d *harness.Database, rows int, now time.Time) {
+	l := listsLoader{engine: d.Engine, now: now, consumers: min(max(rows/5/12_500, 1), 10)}
 	var names []string
 	for i := range l.consumers {
 		names = append(names, fmt.Sprint("consumer-", i))
@@ -150,27 +151,27 @@ func listsFill(t testing.TB, d *database, rows int, now time.Time) {
 		listsKind{id: "scheduled", state: "pending", later: true})
 
 	prefix, analyze := "", "ANALYZE"
-	if d.engine == "mariadb" {
+	if d.Engine == "mariadb" {
 		prefix, analyze = "SET STATEMENT check_constraint_checks = 0 FOR ", "ANALYZE TABLE outbox_messages_ids, "+strings.Join(tables, ", ")
 	}
 	var loading sync.WaitGroup
 	for _, statements := range [][]string{in, slices.Concat(out, l.activity("inbox", names...), l.activity("outbox", ""))} {
 		loading.Go(func() {
 			for _, statement := range statements {
-				_, err := d.db.ExecContext(t.Context(), prefix+statement)
+				_, err := d.ExecContext(t.Context(), prefix+statement)
 				assert.NoError(t, err, statement)
 			}
 		})
 	}
 	loading.Wait()
-	_, err := d.db.ExecContext(t.Context(), analyze)
+	_, err := d.ExecContext(t.Context(), analyze)
 	require.NoError(t, err)
 }
 
-func listsMeasure(b *testing.B, d *database, now time.Time) {
-	d.db.SetMaxOpenConns(8) // SQLite can read concurrently
-	d.db.SetMaxIdleConns(8)
-	s := d.stores()
+func listsMeasure(b *testing.B, d *harness.Database, now time.Time) {
+	d.SetMaxOpenConns(8) // SQLite can read concurrently
+	d.SetMaxIdleConns(8)
+	s := storesOf(d)
 	plain := newListsSite(b, s, nil)
 	redacting := newListsSite(b, s, func(cfg *console.Config) {
 		cfg.Payload = func(_ string, msg *message.Message) string { return strings.ReplaceAll(string(msg.Payload), "0", "*") }

@@ -152,7 +152,7 @@ func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			d := unmigrated(t, engine)
-			s, log := d.stores(), testlog.New()
+			s, log := storesOf(d), testlog.New()
 			listsStore(t, s, "a", "{}", time.Time{})
 			listsFinishAll(t, s)
 			site := newListsSite(t, s, func(cfg *console.Config) { cfg.Logger = log })
@@ -161,7 +161,7 @@ func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
 			}
 			require.Empty(t, log.String())
 
-			require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 			listsExec(t, s, `INSERT INTO outbox_messages_marks (seq, canceled_at) SELECT seq, due_at FROM outbox_messages`)
 			require.Equal(t, []string{"a canceled"}, site.find(t, "outbox?state=published", listsLabels))
 		})
@@ -170,9 +170,9 @@ func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
 
 func TestF7_ConsoleIgnoresTheMarksOfAnotherSchema(t *testing.T) {
 	t.Parallel()
-	d := migrated(t, "postgres")
-	d.db.SetMaxOpenConns(1)
-	s := d.stores()
+	d := databases.Fresh(t, "postgres")
+	d.SetMaxOpenConns(1)
+	s := storesOf(d)
 	listsStore(t, s, "a", "{}", time.Time{})
 	listsFinishAll(t, s)
 	// Temporary tables come first in the search path.

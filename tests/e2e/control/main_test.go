@@ -5,19 +5,26 @@ package control_test
 import (
 	"context"
 	"database/sql"
-	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+var databases = &harness.Pool{PostgresDriver: "postgres", Connections: 8}
+
+func TestMain(m *testing.M) { databases.Main(m) }
+
+// tables lists the tables that hold data on every engine.
+var tables = []string{
+	"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema_pauses", "inbox_schema_activity",
+	"inbox_schema_attempts", "inbox_stored_marks", "outbox_messages_marks", "outbox_messages_schedules", "outbox_messages_recurring", "inbox_schema_routers",
+	"outbox_messages_unclassified",
+}
 
 // stores is an empty inbox and outbox in one database. A test that needs more methods than the
 // interfaces have converts the stores to its own interface.
@@ -47,29 +54,19 @@ type outboxStore interface {
 
 type scenario func(*testing.T, stores)
 
-// inMemory runs a scenario on the memory stores, with a fake clock.
-func inMemory(t *testing.T, run scenario) {
-	synctest.Test(t, func(t *testing.T) {
-		work := uow.NewMemory()
-		run(t, stores{work: work, inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work)})
-	})
+func memoryStores(*testing.T) stores {
+	work := uow.NewMemory()
+	return stores{work: work, inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work)}
 }
 
-func onAllStores(t *testing.T, run scenario) {
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onSQL(t, run)
+// storesOf returns new stores, as another process would have them.
+func storesOf(d *harness.Database) stores {
+	work := uow.New(uow.SQL(d.DB), d.Dialect)
+	return stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work), db: d.DB, dsn: d.DSN}
 }
 
-func onSQL(t *testing.T, run scenario) { onEngines(t, run, "sqlite", "postgres", "mariadb") }
-
-// onEngines runs a scenario on each engine concurrently. The databases are reused, so a scenario
-// that changes the schema must use [migrated] instead.
-func onEngines(t *testing.T, run scenario, engines ...string) {
-	databases.retain(t)
-	t.Parallel() // all tests retain the databases before the first of them continues
-	var running sync.WaitGroup
-	for _, engine := range engines {
-		running.Go(func() { t.Run(engine, func(t *testing.T) { run(t, databases.acquire(t, engine).stores()) }) })
-	}
-	running.Wait()
+var suite = harness.Suite[stores]{
+	Pool: databases, Memory: memoryStores, SQL: func(_ *testing.T, d *harness.Database) stores { return storesOf(d) },
 }
+
+var inMemory, onAllStores, onSQL, onEngines = suite.InMemory, suite.OnAllStores, suite.OnSQL, suite.OnEngines

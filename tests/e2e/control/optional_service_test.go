@@ -30,6 +30,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -40,7 +41,7 @@ import (
 type optionalService struct {
 	stores
 	t       *testing.T
-	owner   *database
+	owner   *harness.Database
 	input   message.Publisher
 	output  *fake.Publisher
 	metrics *sdkmetric.ManualReader
@@ -49,7 +50,7 @@ type optionalService struct {
 	rounds  int
 }
 
-func startOptionalService(t *testing.T, owner *database, work *uow.UnitOfWork) *optionalService {
+func startOptionalService(t *testing.T, owner *harness.Database, work *uow.UnitOfWork) *optionalService {
 	broker := historyBroker(t)
 	s := &optionalService{
 		stores: stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work)},
@@ -82,7 +83,7 @@ func startOptionalService(t *testing.T, owner *database, work *uow.UnitOfWork) *
 }
 
 func (s *optionalService) count(query string) (n int) {
-	require.NoError(s.t, s.owner.db.QueryRow(s.owner.dialect.Rewrite(query)).Scan(&n))
+	require.NoError(s.t, s.owner.QueryRow(s.owner.Dialect.Rewrite(query)).Scan(&n))
 	return n
 }
 
@@ -144,35 +145,35 @@ func (s *optionalService) requireQuiet() {
 
 // optionalRole creates a role with the privileges that a service needed before migration 3. It
 // returns the role's connection string, and a function that grants privileges on the new tables.
-func optionalRole(t *testing.T, d *database) (dsn string, grantNew func(privileges string)) {
+func optionalRole(t *testing.T, d *harness.Database) (dsn string, grantNew func(privileges string)) {
 	role := "service_" + strings.ToLower(rand.Text()[:16])
 	exec := func(statement string) {
-		_, err := d.db.Exec(statement)
+		_, err := d.Exec(statement)
 		require.NoError(t, err)
 	}
 	grant := func(privileges string, tables ...string) {
 		for _, table := range tables {
-			exec(d.dialect.Rewrite("GRANT " + privileges + " ON " + table + " TO " + role))
+			exec(d.Dialect.Rewrite("GRANT " + privileges + " ON " + table + " TO " + role))
 		}
 	}
 	exec("CREATE USER " + role)
 	t.Cleanup(func() { exec("DROP USER " + role) })
 	grant(optionalAll, tables[:4]...)
 	grant("SELECT", "inbox_schema")
-	if d.engine == "mariadb" {
+	if d.Engine == "mariadb" {
 		grant(optionalAll, "outbox_messages_ids", "outbox_messages_numbers", "inbox_stored_numbers")
-		cfg, err := mysql.ParseDSN(d.dsn)
+		cfg, err := mysql.ParseDSN(d.DSN)
 		require.NoError(t, err)
 		cfg.User, cfg.Passwd = role, ""
 		dsn = cfg.FormatDSN()
 	} else {
 		t.Cleanup(func() { exec("DROP OWNED BY " + role) })
 		schema := "public"
-		if named := d.dialect.Names().Schema; named != "" {
+		if named := d.Dialect.Names().Schema; named != "" {
 			schema = named
 		}
 		grant("USAGE", "SCHEMA "+schema, "ALL SEQUENCES IN SCHEMA "+schema)
-		address, err := url.Parse(d.dsn)
+		address, err := url.Parse(d.DSN)
 		require.NoError(t, err)
 		address.User = url.User(role)
 		dsn = address.String()
@@ -182,10 +183,8 @@ func optionalRole(t *testing.T, d *database) (dsn string, grantNew func(privileg
 
 const optionalAll = "SELECT, INSERT, UPDATE, DELETE"
 
-func optionalWork(t *testing.T, d database, dsn string) *uow.UnitOfWork {
-	d.dsn = dsn
-	d.connect(t)
-	return d.stores().work
+func optionalWork(t *testing.T, d *harness.Database, dsn string) *uow.UnitOfWork {
+	return storesOf(databases.Open(t, d.Engine, dsn)).work
 }
 
 func optionalGainsPrivileges(s *optionalService, grantNew func(string)) {
@@ -204,9 +203,9 @@ func TestF7_ServiceWithoutPrivileges(t *testing.T) {
 				testutil.Extended(t)
 			}
 			t.Parallel()
-			d := migrated(t, engine)
+			d := databases.Fresh(t, engine)
 			dsn, grantNew := optionalRole(t, d)
-			optionalGainsPrivileges(startOptionalService(t, d, optionalWork(t, *d, dsn)), grantNew)
+			optionalGainsPrivileges(startOptionalService(t, d, optionalWork(t, d, dsn)), grantNew)
 		})
 	}
 }
@@ -214,18 +213,16 @@ func TestF7_ServiceWithoutPrivileges(t *testing.T) {
 func TestF7_ServiceWithPgxAndCustomNames(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	d := &database{engine: "postgres", dsn: servicetest.PostgresDSN(t), dialect: dialect.Postgres.WithNames(dialect.Names{
-		Schema: "shop", Inbox: "seen", Outbox: "sent", Version: "version",
-	})}
-	d.connect(t)
-	_, err := d.db.Exec("CREATE SCHEMA shop")
+	d := databases.Open(t, "postgres", harness.NewDSN(t, "postgres"))
+	d.Dialect = dialect.Postgres.WithNames(dialect.Names{Schema: "shop", Inbox: "seen", Outbox: "sent", Version: "version"})
+	_, err := d.Exec("CREATE SCHEMA shop")
 	require.NoError(t, err)
-	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 	dsn, grantNew := optionalRole(t, d)
 	pool, err := pgxpool.New(context.Background(), dsn)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	optionalGainsPrivileges(startOptionalService(t, d, uow.New(pgxuow.Pool(pool), d.dialect)), grantNew)
+	optionalGainsPrivileges(startOptionalService(t, d, uow.New(pgxuow.Pool(pool), d.Dialect)), grantNew)
 }
 
 func TestF7_MigrationIsRevertedWhileTheServiceRuns(t *testing.T) {
@@ -234,27 +231,26 @@ func TestF7_MigrationIsRevertedWhileTheServiceRuns(t *testing.T) {
 	for _, engine := range []string{"sqlite", "postgres", "mariadb", "pgbouncer"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			var d *database
+			var d *harness.Database
 			var work *uow.UnitOfWork
 			if engine == "pgbouncer" {
 				direct, through := servicetest.PgBouncerDSN(t)
-				d = &database{engine: "postgres", dsn: direct, dialect: dialect.Postgres}
-				d.connect(t)
-				require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+				d = databases.Open(t, "postgres", direct)
+				d.Migrate(t)
 				db, err := sql.Open("postgres", through+"&binary_parameters=yes")
 				require.NoError(t, err)
 				t.Cleanup(func() { require.NoError(t, db.Close()) })
-				work = uow.New(uow.SQL(db, uow.Unprepared()), d.dialect)
+				work = uow.New(uow.SQL(db, uow.Unprepared()), d.Dialect)
 			} else {
-				d = migrated(t, engine)
-				work = optionalWork(t, *d, d.dsn)
+				d = databases.Fresh(t, engine)
+				work = optionalWork(t, d, d.DSN)
 			}
 			s := startOptionalService(t, d, work)
 			s.requireWorking()
-			require.NoError(t, migrate.BackTo(t.Context(), d.db, d.dialect, 2))
+			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 2))
 			s.requireWorking()
 			s.await(func() bool { return s.log.Has("error", "recurring_unavailable") })
-			require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 			s.requireControls()
 		})
 	}
@@ -267,15 +263,15 @@ func TestF7_ServiceWithACustomDialect(t *testing.T) {
 		testutil.Extended(t)
 		t.Parallel()
 		d, files := unmigrated(t, "postgres"), fstest.MapFS{}
-		names, err := fs.Glob(d.dialect.SQL, "*.sql")
+		names, err := fs.Glob(d.Dialect.SQL, "*.sql")
 		require.NoError(t, err)
 		for _, name := range names {
-			text, err := fs.ReadFile(d.dialect.SQL, name)
+			text, err := fs.ReadFile(d.Dialect.SQL, name)
 			require.NoError(t, err)
 			files[name] = &fstest.MapFile{Data: regexp.MustCompile(`-- part: readable\n.*`).ReplaceAll(text, nil)}
 		}
-		d.dialect.SQL = files
-		s := startOptionalService(t, d, d.stores().work)
+		d.Dialect.SQL = files
+		s := startOptionalService(t, d, storesOf(d).work)
 		s.requireWorking()
 		s.requireQuiet()
 	})
@@ -286,8 +282,8 @@ func TestF7_ServiceWithACustomDialect(t *testing.T) {
 			}
 			t.Parallel()
 			d := unmigrated(t, engine)
-			d.dialect.Classify = func(error) dialect.Class { return dialect.Other }
-			s := startOptionalService(t, d, d.stores().work)
+			d.Dialect.Classify = func(error) dialect.Class { return dialect.Other }
+			s := startOptionalService(t, d, storesOf(d).work)
 			s.requireWorking()
 			s.requireQuiet()
 		})

@@ -139,7 +139,7 @@ func TestF3_OutboxIgnoresTheMarkOfAnEarlierRow(t *testing.T) {
 
 func TestF3_OutboxMarksStayInTheSchemaOfTheOutbox(t *testing.T) {
 	t.Parallel()
-	s := migrated(t, "postgres").stores()
+	s := storesOf(databases.Fresh(t, "postgres"))
 	o := newOutboxRig(t, s)
 	var home string
 	require.NoError(t, s.db.QueryRowContext(t.Context(), "SELECT current_schema()").Scan(&home))
@@ -179,7 +179,7 @@ func TestF7_OutboxWithoutMarks(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			d := unmigrated(t, engine)
-			s := d.stores()
+			s := storesOf(d)
 			o, ctx := newOutboxRig(t, s), t.Context()
 			o.published(outboxEnvelope("published"))
 			require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error {
@@ -196,7 +196,7 @@ func TestF7_OutboxWithoutMarks(t *testing.T) {
 			_, err := o.Purge(ctx, outboxstore.PurgePolicy{})
 			require.NoError(t, err)
 
-			require.NoError(t, migrate.Up(ctx, d.db, d.dialect))
+			require.NoError(t, migrate.Up(ctx, d.DB, d.Dialect))
 			require.Equal(t, outboxCanceled, o.cancel(ctx, "pending"))
 		})
 	}

@@ -346,15 +346,15 @@ func TestF1_RoutertestDeliversAfterTheResume(t *testing.T) {
 func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
 	t.Parallel()
 	d := unmigrated(t, "sqlite")
-	s, broker := d.stores(), newPauseBroker(1)
+	s, broker := storesOf(d), newPauseBroker(1)
 	var runs pauseRuns
 	r := startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
 	broker.send("a")
 	runs.await(t, 1)
 	pauseAwait(t, "the warning", func() bool { return r.logged("consumer_pauses_unavailable") > 0 })
 
-	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
-	pauseBilling(t, d.stores())
+	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
+	pauseBilling(t, storesOf(d))
 	broker.send("b")
 	pauseAwait(t, "the acks", func() bool { return broker.acks.Load() == 2 })
 	require.Equal(t, []string{"a"}, runs.list())

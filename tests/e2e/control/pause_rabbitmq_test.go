@@ -75,22 +75,20 @@ func (q *pauseQueue) state(t *testing.T) amqp.Queue {
 func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+	d, q := databases.Fresh(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 	exec := func(statement string) time.Time {
-		_, err := d.db.ExecContext(t.Context(), statement)
+		_, err := d.ExecContext(t.Context(), statement)
 		require.NoError(t, err)
 		return time.Now()
 	}
 	count := func(query string) (n int64) {
-		require.NoError(t, d.db.QueryRowContext(t.Context(), query).Scan(&n))
+		require.NoError(t, d.QueryRowContext(t.Context(), query).Scan(&n))
 		return n
 	}
 	exec("CREATE TABLE charges (id text NOT NULL)")
 	var lastStart atomic.Pointer[time.Time]
 	replica := func() pauseRouter {
-		own := *d
-		own.connect(t)
-		return startPauseRouter(t, own.stores(), func(r *router.Router) {
+		return startPauseRouter(t, storesOf(databases.Open(t, d.Engine, d.DSN)), func(r *router.Router) {
 			r.AddConsumerHandler("billing", q.name, q.subscriber(t, 4), func(msg *message.Message) error {
 				now := time.Now()
 				lastStart.Store(&now)
@@ -136,7 +134,7 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	exec("DELETE FROM inbox_schema_pauses")
 	defer func() {
 		if t.Failed() {
-			t.Logf("sent %d, charged %d, queue %+v, inbox %+v", sent, count("SELECT count(DISTINCT id) FROM charges"), q.state(t), pauseStored(t, d.stores()))
+			t.Logf("sent %d, charged %d, queue %+v, inbox %+v", sent, count("SELECT count(DISTINCT id) FROM charges"), q.state(t), pauseStored(t, storesOf(d)))
 			for _, r := range replicas {
 				t.Log(r.logs.Captured()[watermill.ErrorLogLevel])
 			}
@@ -148,7 +146,7 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 		r.stop()
 	}
 	require.Equal(t, sent, count("SELECT count(*) FROM charges"), "double=0")
-	require.Zero(t, pauseStored(t, d.stores()))
+	require.Zero(t, pauseStored(t, storesOf(d)))
 	require.Zero(t, count("SELECT count(*) FROM inbox_failures"))
 }
 
@@ -158,11 +156,11 @@ func TestF1_SingleActiveConsumerKeepsItsOrder(t *testing.T) {
 	for name, enable := range map[string]router.Switch{"inbox on": router.On, "inbox off": router.Off} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d, q := migrated(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+			d, q := databases.Borrow(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 			var runs pauseRuns
-			s, ids := d.stores(), pauseIDs(12)
+			s, ids := storesOf(d), pauseIDs(12)
 			for range 2 {
-				startPauseRouter(t, d.stores(), func(r *router.Router) {
+				startPauseRouter(t, storesOf(d), func(r *router.Router) {
 					r.AddConsumerHandler("billing", q.name, router.Configure(q.subscriber(t, 1), router.SubscriberConfig{EnableInbox: enable}), runs.handle)
 				})
 			}
@@ -189,7 +187,7 @@ func TestF1_BacklogMovesToTheInboxIfTheSubscriberCannotStop(t *testing.T) {
 	for _, name := range []string{"package rabbitmq", "watermill-amqp"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-message-ttl": int64(600_000)})
+			s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-message-ttl": int64(600_000)})
 			var subscriber message.Subscriber = q.subscriber(t, 2)
 			if name == "watermill-amqp" {
 				var err error
@@ -216,7 +214,7 @@ func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
 	for _, inFlight := range []int{1, 2} {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
-			s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+			s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 			q.cfg.Consume.NoRequeueOnNack = true
 			var runs pauseRuns
 			ids, subscriber := pauseIDs(6), q.subscriber(t, inFlight)
@@ -245,7 +243,7 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 	for _, inFlight := range []int{1, 3} {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
-			s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+			s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 			var conn atomic.Pointer[net.Conn]
 			q.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 				c, err := new(net.Dialer).DialContext(t.Context(), network, address)
@@ -290,7 +288,7 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 func TestF1_SuspendingUnderLoadReturnsNoMessage(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	s, q := migrated(t, "postgres").stores(), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum"})
+	s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum"})
 	var batch []*message.Message
 	for _, id := range pauseIDs(600) {
 		batch = append(batch, message.NewMessage(id, nil))

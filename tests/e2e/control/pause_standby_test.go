@@ -24,7 +24,7 @@ func TestF1_ClassicQueueWithAStandbySurvivesAPause(t *testing.T) {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
 			q := newPauseQueue(t, amqp.Table{"x-queue-type": "classic", "x-single-active-consumer": true})
-			s, ids := migrated(t, "postgres").stores(), pauseIDs(30)
+			s, ids := storesOf(databases.Borrow(t, "postgres")), pauseIDs(30)
 			var runs pauseRuns
 			start := func(consumer string) {
 				startPauseRouter(t, s, func(r *router.Router) {

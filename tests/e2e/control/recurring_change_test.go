@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 // recurringDeployments runs one release at a time on an SQL store. It simulates outages by moving the
@@ -46,7 +47,7 @@ func (d recurringDeployments) outage() {
 func (d recurringDeployments) has(table, condition string) func() bool {
 	return func() bool {
 		var n int
-		require.NoError(d.t, d.db.QueryRow("SELECT count(*) FROM "+table+" WHERE "+condition).Scan(&n))
+		require.NoError(d.t, d.QueryRow("SELECT count(*) FROM "+table+" WHERE "+condition).Scan(&n))
 		return n > 0
 	}
 }
@@ -192,13 +193,13 @@ func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			db := migrated(t, engine)
-			require.NoError(t, migrate.BackTo(t.Context(), db.db, db.dialect, 3))
-			s := db.stores()
+			db := databases.Fresh(t, engine)
+			require.NoError(t, migrate.BackTo(t.Context(), db.DB, db.Dialect, 3))
+			s := storesOf(db)
 			d := recurringDeployments{newRecurringReplicas(t, s), s}
 			d.start("", router.Recurring{Name: "job", Cron: "* * * * * *", Topic: "jobs"})
 			awaitPublished(t, &d.broker, 1)
-			require.NoError(t, migrate.Up(t.Context(), db.db, db.dialect))
+			require.NoError(t, migrate.Up(t.Context(), db.DB, db.Dialect))
 			topicEventually(t, d.has("outbox_messages_recurring", "since IS NULL"))
 			require.Equal(t, 1, d.log.Count("error", "recurring_definitions_unavailable"), d.log)
 		})
@@ -206,16 +207,16 @@ func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
 }
 
 func TestF4_DefinitionsAreFoundByIndex(t *testing.T) {
-	renameCostDatabases(t, func(t *testing.T, d *database) {
+	renameCostDatabases(t, func(t *testing.T, d *harness.Database) {
 		const table = "outbox_messages_recurring"
 		renameCostExec(t, d, `INSERT INTO `+table+` (schedule, name, cron, zone_hash, topic_hash, payload_hash)
 			SELECT i, i, '', '', '', '' FROM `+renameCostNumbers())
-		if d.engine == "sqlite" {
+		if d.Engine == "sqlite" {
 			renameCostRequireSearch(t, d, "recurring_definitions.sql", "definitions", "job")
 			return
 		}
 		before := renameCostRead(t, d, table)
-		s := d.stores()
+		s := storesOf(d)
 		r := recurringDeployments{newRecurringReplicas(t, s), s}
 		r.run("", router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs"}, r.current("job"))
 		require.Less(t, renameCostRead(t, d, table)-before, renameCostRows/2)

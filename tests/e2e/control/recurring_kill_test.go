@@ -14,7 +14,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -30,11 +29,11 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 	}
 	testutil.Extended(t)
 	t.Parallel()
-	d := migrated(t, "postgres")
-	_, err := d.db.Exec("CREATE TABLE effects (tick timestamptz NOT NULL)") // without a key, to show duplicates
+	d := databases.Fresh(t, "postgres")
+	_, err := d.Exec("CREATE TABLE effects (tick timestamptz NOT NULL)") // without a key, to show duplicates
 	require.NoError(t, err)
 	effects := func() (ticks []time.Time) {
-		rows, err := d.db.Query("SELECT tick FROM effects ORDER BY tick")
+		rows, err := d.Query("SELECT tick FROM effects ORDER BY tick")
 		require.NoError(t, err)
 		defer rows.Close()
 		for rows.Next() {
@@ -47,7 +46,7 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 	}
 	start := func() (kill func()) {
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), recurringReplicaDSN+"="+d.dsn), os.Stderr, os.Stderr
+		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), recurringReplicaDSN+"="+d.DSN), os.Stderr, os.Stderr
 		_, err := cmd.StdinPipe()
 		require.NoError(t, err)
 		require.NoError(t, cmd.Start())
@@ -79,7 +78,7 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 	var ticks []time.Time
 	topicEventually(t, func() bool {
 		var unfinished bool
-		require.NoError(t, d.db.QueryRow(`SELECT EXISTS (SELECT FROM outbox_messages)
+		require.NoError(t, d.QueryRow(`SELECT EXISTS (SELECT FROM outbox_messages)
 			OR (SELECT done_until FROM outbox_messages_schedules) < $1`, end).Scan(&unfinished))
 		ticks = effects()
 		return !unfinished
@@ -94,9 +93,7 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 
 // recurringReplica runs a replica until it is killed or its parent exits.
 func recurringReplica(t *testing.T, dsn string) {
-	d := &database{engine: "postgres", dsn: dsn, dialect: dialect.Postgres}
-	d.connect(t)
-	s := d.stores()
+	s := storesOf(databases.Open(t, "postgres", dsn))
 	// Publish waits for the ack, so a message survives a kill in the outbox.
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, watermill.NopLogger{})
 	r, err := router.New(router.Config{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 const renameCostRows = 5000
@@ -19,29 +20,29 @@ func renameCostNumbers() string {
 		SELECT 100 * a.i + b.i + 1 AS i FROM n AS a, n AS b WHERE 100 * a.i + b.i < %d) AS numbers`, renameCostRows)
 }
 
-func renameCostExec(t *testing.T, d *database, statements ...string) {
+func renameCostExec(t *testing.T, d *harness.Database, statements ...string) {
 	for _, statement := range statements {
-		_, err := d.db.Exec(statement)
+		_, err := d.Exec(statement)
 		require.NoError(t, err, statement)
 	}
 }
 
 // renameCostRead returns how many rows of a table the server has read. d must have one connection.
-func renameCostRead(t *testing.T, d *database, table string) (n int) {
+func renameCostRead(t *testing.T, d *harness.Database, table string) (n int) {
 	query := `SELECT sum(variable_value) FROM information_schema.session_status WHERE variable_name LIKE 'HANDLER_READ%'`
-	if d.engine == "postgres" {
+	if d.Engine == "postgres" {
 		renameCostExec(t, d, `SELECT pg_stat_force_next_flush()`)
 		query = `SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = '` + table + `'`
 	}
-	require.NoError(t, d.db.QueryRow(query).Scan(&n))
+	require.NoError(t, d.QueryRow(query).Scan(&n))
 	return n
 }
 
 // renameCostRequireSearch requires that SQLite runs a statement without scanning or sorting a table.
-func renameCostRequireSearch(t *testing.T, d *database, file, name string, args ...any) {
-	queries, err := d.dialect.Queries(file)
+func renameCostRequireSearch(t *testing.T, d *harness.Database, file, name string, args ...any) {
+	queries, err := d.Dialect.Queries(file)
 	require.NoError(t, err)
-	rows, err := d.db.Query("EXPLAIN QUERY PLAN "+queries[name], args...)
+	rows, err := d.Query("EXPLAIN QUERY PLAN "+queries[name], args...)
 	require.NoError(t, err)
 	defer rows.Close()
 	var plan string
@@ -56,7 +57,7 @@ func renameCostRequireSearch(t *testing.T, d *database, file, name string, args 
 }
 
 // renameCostDatabases runs a test on a new database of each engine, with one connection.
-func renameCostDatabases(t *testing.T, run func(*testing.T, *database)) {
+func renameCostDatabases(t *testing.T, run func(*testing.T, *harness.Database)) {
 	t.Parallel()
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
@@ -64,20 +65,20 @@ func renameCostDatabases(t *testing.T, run func(*testing.T, *database)) {
 			if engine == "postgres" {
 				testutil.NeedsPostgres(t, 15, "pg_stat_force_next_flush")
 			}
-			d := migrated(t, engine)
-			d.db.SetMaxOpenConns(1)
+			d := databases.Fresh(t, engine)
+			d.SetMaxOpenConns(1)
 			run(t, d)
 		})
 	}
 }
 
-func renameCostAnalyze(t *testing.T, d *database, table string) {
-	renameCostExec(t, d, map[bool]string{true: "ANALYZE TABLE ", false: "ANALYZE "}[d.engine == "mariadb"]+table)
+func renameCostAnalyze(t *testing.T, d *harness.Database, table string) {
+	renameCostExec(t, d, map[bool]string{true: "ANALYZE TABLE ", false: "ANALYZE "}[d.Engine == "mariadb"]+table)
 }
 
 func TestA6_NamingAConsumerDoesNotScanTheInbox(t *testing.T) {
-	renameCostDatabases(t, func(t *testing.T, d *database) {
-		store := inboxstore.New(d.stores().work)
+	renameCostDatabases(t, func(t *testing.T, d *harness.Database) {
+		store := inboxstore.New(storesOf(d).work)
 		name := func(former string) bool {
 			kept, err := store.NameConsumer(t.Context(), "shop/"+former, former)
 			require.NoError(t, err)
@@ -87,7 +88,7 @@ func TestA6_NamingAConsumerDoesNotScanTheInbox(t *testing.T) {
 			renameCostExec(t, d, `INSERT INTO inbox_messages (consumer, message_id) SELECT '`+consumer+`', i FROM `+renameCostNumbers())
 		}
 		check := func() {
-			if d.engine == "sqlite" {
+			if d.Engine == "sqlite" {
 				renameCostRequireSearch(t, d, "consumer.sql", "has_former", "shop/shared", "marker", "shared")
 				return
 			}
@@ -104,7 +105,7 @@ func TestA6_NamingAConsumerDoesNotScanTheInbox(t *testing.T) {
 		check()
 		renameCostAnalyze(t, d, "inbox_messages")
 		check()
-		if d.engine == "postgres" {
+		if d.Engine == "postgres" {
 			renameCostExec(t, d, `SET plan_cache_mode = force_generic_plan`)
 			check()
 		}

@@ -30,10 +30,10 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			d := migrated(t, engine)
+			d := databases.Fresh(t, engine)
 			dsn, grantNew := optionalRole(t, d)
 			for _, privilege := range []string{"SELECT", "INSERT", "UPDATE", "DELETE"} {
-				r, err := router.New(strictConfig(optionalWork(t, *d, dsn)), nil)
+				r, err := router.New(strictConfig(optionalWork(t, d, dsn)), nil)
 				require.NoError(t, err)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				err = r.Run(ctx)
@@ -41,7 +41,7 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				require.Error(t, err, "without %s", privilege)
 				require.ErrorContains(t, err, "rejects control_tables_unusable")
 
-				cfg, log := strictConfig(optionalWork(t, *d, dsn)), testlog.New()
+				cfg, log := strictConfig(optionalWork(t, d, dsn)), testlog.New()
 				cfg.Strict = false
 				r, newErr := router.New(cfg, log)
 				require.NoError(t, newErr)
@@ -57,7 +57,7 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				}
 				grantNew(privilege)
 			}
-			r, err := router.New(strictConfig(optionalWork(t, *d, dsn)), nil)
+			r, err := router.New(strictConfig(optionalWork(t, d, dsn)), nil)
 			require.NoError(t, err)
 			historyRun(t, r)()
 		})
@@ -69,7 +69,7 @@ func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			cfg := strictConfig(migrated(t, engine).stores().work)
+			cfg := strictConfig(storesOf(databases.Borrow(t, engine)).work)
 			r, err := router.New(cfg, nil)
 			require.NoError(t, err)
 			broker, handled := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil), make(chan string, 10)

@@ -274,7 +274,7 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	t.Parallel()
 	d := unmigrated(t, "sqlite")
-	s, broker, log := d.stores(), &fake.Publisher{}, testlog.New()
+	s, broker, log := storesOf(d), &fake.Publisher{}, testlog.New()
 	r, err := router.New(router.Config{
 		Outbox: s.outbox, Publisher: broker, Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
 	}, log)
@@ -284,7 +284,7 @@ func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	awaitPublished(t, broker, 1)
 	topicEventually(t, func() bool { return log.Has("error", "recurring_unavailable", "migrate up") })
 
-	require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 	topicPause(t, s, "orders")
 	topicAppend(t, s, "orders", "", "after")
 	awaitPublished(t, broker, 2)

@@ -9,12 +9,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 // unmigrated returns a new database without the tables of migration 3.
-func unmigrated(t *testing.T, engine string) *database {
-	d := migrated(t, engine)
-	require.NoError(t, migrate.BackTo(t.Context(), d.db, d.dialect, 2))
+func unmigrated(t *testing.T, engine string) *harness.Database {
+	d := databases.Fresh(t, engine)
+	require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 2))
 	return d
 }
 
@@ -23,7 +24,7 @@ func TestF7_FeatureStartsWorkingAfterTheMigration(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			d := unmigrated(t, engine)
-			s := d.stores()
+			s := storesOf(d)
 			for range 2 { // the second call knows that the table was missing
 				_, err := s.inbox.Pauses(t.Context())
 				require.ErrorIs(t, err, errors.ErrUnsupported)
@@ -34,7 +35,7 @@ func TestF7_FeatureStartsWorkingAfterTheMigration(t *testing.T) {
 					return nil
 				}), "the caller's transaction must stay usable")
 			}
-			require.NoError(t, migrate.Up(t.Context(), d.db, d.dialect))
+			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 			_, err := s.outbox.Pause(t.Context(), inbox.Pause{Name: "orders"})
 			require.NoError(t, err)
 			require.Equal(t, []string{"orders"}, pausedNames(t, s.outbox))

@@ -6,8 +6,6 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,33 +14,20 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
-	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
 	"modernc.org/sqlite"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
 type engine struct {
-	name       string
-	checks     int // sequences in the default run
-	dialect    dialect.Dialect
-	dsn        func(testing.TB) string
-	open       func(dsn string, c *clock) (*sql.DB, error) // the database reads its time from c
-	listTables string
+	name   string
+	checks int                                         // sequences in the default run
+	open   func(dsn string, c *clock) (*sql.DB, error) // the database reads its time from c
 }
 
-const tablesInSchema = "SELECT table_name FROM information_schema.tables WHERE table_type = 'BASE TABLE' AND table_schema = "
-
-var engines = []engine{
-	{"sqlite", 50, dialect.SQLite, sqliteDSN, openSQLite, "SELECT name FROM sqlite_schema WHERE type = 'table'"},
-	{"postgres", 5, dialect.Postgres, servicetest.PostgresDSN, openPostgres, tablesInSchema + "current_schema()"},
-	{"mariadb", 5, dialect.MySQL, servicetest.MySQLDSN, openMariaDB, tablesInSchema + "database()"},
-}
+var engines = []engine{{"sqlite", 50, openSQLite}, {"postgres", 5, openPostgres}, {"mariadb", 5, openMariaDB}}
 
 // clock is the database's clock. It runs with the virtual time of package synctest, and can jump ahead of it, so that
 // an hour costs no polls.
@@ -53,17 +38,14 @@ func (c *clock) jump(d time.Duration) { c.ahead.Add(int64(d)) }
 
 // database is shared by all runs of an engine.
 type database struct {
-	*sqlx.DB
+	*harness.Database
 	clock
-	dialect  dialect.Dialect
-	beginner uow.Beginner
-	tables   []string
 }
 
 // startBubble opens a database in a synctest bubble, and returns a function that runs jobs there. A pool cannot leave
 // its bubble, so all sequences use the same one.
 func startBubble(t *testing.T, e engine) func(job func(*database)) {
-	dsn, jobs, finished, ended := e.dsn(t), make(chan func(*database)), make(chan struct{}), make(chan struct{})
+	dsn, jobs, finished, ended := harness.NewDSN(t, e.name), make(chan func(*database)), make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
 		synctest.Test(t, func(t *testing.T) {
@@ -86,40 +68,21 @@ func startBubble(t *testing.T, e engine) func(job func(*database)) {
 }
 
 func openDatabase(t *testing.T, e engine, dsn string) *database {
-	db := &database{dialect: e.dialect}
+	db := &database{}
 	pool, err := e.open(dsn, &db.clock)
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, pool.Close()) })
-	pool.SetMaxIdleConns(20)
-	require.NoError(t, migrate.Up(t.Context(), pool, e.dialect))
-	if e.name == "sqlite" {
-		pool.SetMaxOpenConns(1) // writers queue in the pool instead of sleeping in SQLite's busy handler
+	db.Database = harness.Wrap(t, e.name, dsn, pool)
+	if db.LimitConnections(20); e.name != "sqlite" {
+		db.SetMaxOpenConns(0) // a run must not wait for a connection
 	}
-	db.DB, db.beginner, db.tables = sqlx.NewDb(pool, e.name), uow.SQL(pool), []string{"commits"}
-	db.MustExec("CREATE TABLE commits (n integer)")
-	var tables []string
-	require.NoError(t, db.Select(&tables, e.listTables))
-	for _, table := range tables {
-		if strings.Contains(table, "box_") && !strings.HasSuffix(table, "schema") && !strings.Contains(table, "version") {
-			db.tables = append(db.tables, table)
-		}
-	}
+	db.Migrate(t, "CREATE TABLE commits (n integer)")
 	return db
 }
 
 // reset empties the tables, and sets the clock to a full hour.
-func (db *database) reset() (err error) {
+func (db *database) reset() error {
 	db.ahead.Store(int64(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))))
-	for _, table := range db.tables {
-		_, deleteErr := db.Exec("DELETE FROM " + table)
-		err = errors.Join(err, deleteErr)
-	}
-	return err
-}
-
-func sqliteDSN(t testing.TB) string {
-	return "file:" + filepath.Join(t.TempDir(), "app.db") + "?_txlock=immediate&_pragma=busy_timeout(30000)" +
-		"&_pragma=locking_mode(exclusive)&_pragma=journal_mode(WAL)&_pragma=synchronous(off)&_pragma=temp_store(memory)"
+	return db.Clear()
 }
 
 // sqliteClock is global, like the functions of the driver.
@@ -133,7 +96,7 @@ func init() {
 
 func openSQLite(dsn string, c *clock) (*sql.DB, error) {
 	sqliteClock.Store(c)
-	return sql.Open("sqlite", dsn)
+	return sql.Open("sqlite", dsn+"&_pragma=locking_mode(exclusive)")
 }
 
 // openPostgres shadows the built-in time functions with functions that read a session variable.

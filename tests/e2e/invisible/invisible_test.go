@@ -15,43 +15,26 @@
 package invisible_test
 
 import (
-	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 func TestF1_InvisibleOperationsDoNotChangeTheResult(t *testing.T) {
-	chosen := map[string]bool{}
-	flag.Visit(func(f *flag.Flag) { chosen[f.Name] = true })
-	setDefault := func(name string, value any) {
-		if !chosen["rapid."+name] && os.Getenv("RAPID_"+strings.ToUpper(name)) == "" {
-			require.NoError(t, flag.Lookup("rapid."+name).Value.Set(fmt.Sprint(value)))
-		}
-	}
-	checkFactor, stepFactor := 1, 1
-	if testing.Short() { // rapid then divides by these factors
-		checkFactor, stepFactor = 5, 2
-	}
-	setDefault("seed", 7)
-	setDefault("nofailfile", true)
-	setDefault("steps", 16*stepFactor)
-
 	for _, e := range engines {
 		t.Run(e.name, func(t *testing.T) {
-			setDefault("checks", e.checks*checkFactor)
+			harness.RapidDefaults(e.checks, 16)
 			inBubble := startBubble(t, e)
-			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				s := drawSequence(t)
 				var found []string
 				inBubble(func(db *database) { found = differences(db, s) })
@@ -81,13 +64,4 @@ func differences(db *database, s *sequence) (found []string) {
 		}
 	}
 	return found
-}
-
-// withoutDrawLog drops rapid's log of drawn values, because a failure includes the sequence.
-type withoutDrawLog struct{ *testing.T }
-
-func (t withoutDrawLog) Logf(format string, args ...any) {
-	if !strings.HasPrefix(format, "[rapid] draw") {
-		t.T.Logf(format, args...)
-	}
 }

@@ -39,7 +39,7 @@ type process struct {
 
 func startProcess(app *application, q *queue, d deployment) (*process, error) {
 	// A connection that waits for notifications would stop the virtual time.
-	work := uow.New(app.db.beginner, app.db.dialect).WithoutNotifications()
+	work := uow.New(app.db.Beginner, app.db.Dialect).WithoutNotifications()
 	p := &process{inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
 	stored := inboxstore.SubscriberConfig{Poll: poll, Lease: 4 * poll} // a released claim waits up to a quarter of the lease
 	cfg := router.Config{

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jmoiron/sqlx"
+
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -24,7 +26,7 @@ func (r *run) collect() {
 		r.check(fmt.Errorf("the handler of %s started during a pause, after step %d", r.app.calls[i].id, r.app.calls[i].position))
 	}
 	var commits []int
-	r.check(r.db.Select(&commits, "SELECT n FROM commits ORDER BY n"))
+	r.check(sqlx.NewDb(r.db.DB, r.db.Engine).Select(&commits, "SELECT n FROM commits ORDER BY n"))
 	for _, n := range commits {
 		c := r.app.calls[n]
 		if c.kind == hookRun {

@@ -2,7 +2,6 @@ package lifecycle_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"testing"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 // A claim finds ordering keys by due time once it has scanned many keys that are not due. PostgreSQL and MySQL then run claim_due_keys.
@@ -55,19 +55,18 @@ func (db *database) logDueClaims(t *testing.T) {
 
 // B4: many scheduled and retrying ordering keys change no result.
 func TestB4_LifecycleBesideManyKeysMatchesModel(t *testing.T) {
-	if checks := flag.Lookup("rapid.checks").Value; defaultRun {
-		all := checks.String()
-		t.Cleanup(func() { require.NoError(t, checks.Set(all)) })
-		require.NoError(t, checks.Set(map[bool]string{false: "1", true: "5"}[testing.Short()])) // one sequence; with -short, rapid divides by 5
+	if defaultRun {
+		harness.RapidDefaults(1, defaultSteps)
+		t.Cleanup(func() { harness.RapidDefaults(defaultSequences, defaultSteps) })
 	}
 	for _, engine := range []string{"sqlite", "postgres"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			db, counts := openDatabase(t, engine), coverage{}
+			db, counts := newDatabase(databases.Fresh(t, engine)), coverage{}
 			if engine == "postgres" {
 				db.logDueClaims(t)
 			}
-			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				cfg := drawConfig(t)
 				cfg.OrderingKeys, cfg.InboxSubscriber, cfg.OtherName = true, false, false
 				m := newMachine(t, cfg, db, counts)

@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -37,7 +38,7 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 				testutil.Extended(t)
 			}
 			db, counts := openDatabase(t, engine), coverage{}
-			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
 				}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
 
@@ -37,7 +38,7 @@ func TestB16_KafkaKeysMatchModel(t *testing.T) {
 
 func checkOrderedKeys(t *testing.T, broker keyedBroker, required ...string) {
 	db, counts := openDatabase(t, "postgres"), coverage{}
-	rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 		m := newKeyedMachine(t, db, broker, counts)
 		m.publish(t)
 		m.settle()

@@ -12,18 +12,18 @@ package lifecycle_test
 
 import (
 	"flag"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/rcrowley/go-metrics"
 	"pgregory.net/rapid"
 
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 var timeout = flag.Duration("lifecycle.timeout", 30*time.Second, "how long to wait before a message counts as lost or stuck")
+
+const defaultSequences, defaultSteps = 10, 12
 
 // defaultRun is set unless a flag or a variable selects the seed or the number of sequences.
 var defaultRun bool
@@ -32,29 +32,16 @@ var engines = []string{"memory", "sqlite", "postgres", "mariadb"}
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	defaults := map[string]string{"checks": "10", "steps": "12", "seed": "7", "nofailfile": "true"}
-	if testing.Short() { // rapid then divides checks by 5 and steps by 2
-		defaults["checks"], defaults["steps"] = "50", "24"
-	}
-	flag.Visit(func(f *flag.Flag) { delete(defaults, strings.TrimPrefix(f.Name, "rapid.")) })
-	defaultRun = defaults["checks"] != "" && defaults["seed"] != "" && os.Getenv("RAPID_CHECKS")+os.Getenv("RAPID_SEED") == ""
-	for name, value := range defaults {
-		if _, set := os.LookupEnv("RAPID_" + strings.ToUpper(name)); set {
-			continue
-		}
-		if err := flag.Set("rapid."+name, value); err != nil {
-			panic(err)
-		}
-	}
+	defaultRun = harness.RapidDefaults(defaultSequences, defaultSteps)
 	metrics.UseNilMetrics = true // sarama's metrics start a goroutine that never ends
-	servicetest.VerifyTestMain(m)
+	databases.Main(m)
 }
 
 func TestLifecycleMatchesModel(t *testing.T) {
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			db, counts := openDatabase(t, engine), coverage{}
-			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				newMachine(t, drawConfig(t), db, counts).run(t)
 			})
 			required := requiredControls()
@@ -76,14 +63,5 @@ func (c coverage) require(t *testing.T, names ...string) {
 		if defaultRun && c[name] == 0 {
 			t.Errorf("the default run lacks the operation %q; change the weights or the default seed", name)
 		}
-	}
-}
-
-// withoutDrawLog drops rapid's log of drawn values, because a failure includes a more readable history.
-type withoutDrawLog struct{ *testing.T }
-
-func (t withoutDrawLog) Logf(format string, args ...any) {
-	if !strings.HasPrefix(format, "[rapid] draw") {
-		t.T.Logf(format, args...)
 	}
 }

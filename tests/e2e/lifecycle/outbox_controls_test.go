@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -37,7 +38,7 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			db, counts := openDatabase(t, engine), coverage{}
-			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				m := &controlledOutbox{outboxMachine{store: outboxstore.NewMemory(uow.NewMemory()), maxRejections: pick(t, 1, 2)}, db, counts}
 				if db != nil {
 					require.NoError(t, db.clear())

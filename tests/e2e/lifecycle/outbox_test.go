@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -33,7 +34,7 @@ func TestC6_C7_OutboxMatchesModel(t *testing.T) {
 	for _, engine := range []string{"memory", "sqlite"} {
 		t.Run(engine, func(t *testing.T) {
 			db := openDatabase(t, engine)
-			rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				m := &outboxMachine{store: outboxstore.NewMemory(uow.NewMemory()), maxRejections: pick(t, 0, 0, 0, 3)}
 				if db != nil {
 					require.NoError(t, db.clear())

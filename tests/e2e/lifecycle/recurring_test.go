@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -46,7 +47,7 @@ type tickPlan struct {
 // the memory store, because the ticks of an SQL store follow the database's clock.
 func TestF4_RecurringMatchesModel(t *testing.T) {
 	counts := coverage{}
-	rapid.Check(withoutDrawLog{t}, func(rt *rapid.T) {
+	rapid.Check(harness.WithoutDrawLog(t), func(rt *rapid.T) {
 		p, period, service := tickPlan{CatchUp: pick(rt, 0, 2, 5)}, time.Duration(0), ""
 		for i := range 2 + index(rt, 3) {
 			if i > 0 && !oneIn(rt, 4) {

@@ -46,12 +46,13 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 }
 
 func TestA27_FailedMoveDelaysTheCommit(t *testing.T) {
+	db := newDatabase(databases.Fresh(t, "postgres"))
+	// A rollback does not reset the sequence, so only the first move fails.
+	db.MustExec(`CREATE SEQUENCE moves; ALTER TABLE inbox_stored
+		ADD CHECK (CASE WHEN message_id LIKE 'reused-%' THEN nextval('moves') > 1 ELSE true END)`)
 	for mode, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 2}, "leased": {Mode: router.Leased}, "batch": {}} {
 		t.Run(mode, func(t *testing.T) {
-			db := openDatabase(t, "postgres")
-			// A rollback does not reset the sequence, so only the first move fails.
-			db.MustExec(`CREATE SEQUENCE moves; ALTER TABLE inbox_stored
-				ADD CHECK (CASE WHEN message_id LIKE 'reused-%' THEN nextval('moves') > 1 ELSE true END)`)
+			db.MustExec("ALTER SEQUENCE moves RESTART")
 			supersede(t, db, mode, cfg)
 		})
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 // TestA27_PayloadsOfAFailedIDAreKept sends several payloads before their ID is handled. Under Strict, each
@@ -18,7 +19,7 @@ import (
 // replays must handle every listed payload.
 func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 	db := openDatabase(t, "sqlite")
-	rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 		require.NoError(t, db.clear())
 		m := &reuseMachine{
 			sys:        newSystem(&config{}, db),

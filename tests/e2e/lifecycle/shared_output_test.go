@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -20,7 +21,7 @@ import (
 func TestA21_B4_SharedTransactionsMatchModel(t *testing.T) {
 	t.Run("postgres", func(t *testing.T) { // named like the other models' subtests, for -run /ENGINE
 		db, counts := openDatabase(t, "postgres"), coverage{}
-		rapid.Check(withoutDrawLog{t}, func(t *rapid.T) {
+		rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 			cfg := drawConfig(t)
 			cfg.Mode, cfg.Topics, cfg.Output, cfg.Receipts, cfg.OrderingKeys = "shared", cfg.Topics[:1], true, true, true
 			cfg.Chain, cfg.OneConsumer, cfg.Ordered, cfg.WrappedStore = false, false, false, false

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -44,6 +45,7 @@ type app struct {
 	t     *testing.T
 	store store
 	sql   *inboxstore.Store // nil for the memory store
+	db    *harness.Database // nil for the memory store
 	log   *testlog.Logger
 
 	// Tests change these fields before start.

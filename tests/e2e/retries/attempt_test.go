@@ -118,7 +118,7 @@ func TestB14_AttemptOfEachMessageInOneTransaction(t *testing.T) {
 // The snapshot of the joined transaction shows none of the failures.
 func TestB14_AttemptAndHookOfAJoinedHandler(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
-		tx, err := databases["postgres"].pool.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
+		tx, err := a.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
 		require.NoError(t, err)
 		a.cfg.Retry, a.sub.OrderingKey = router.Retry{Tries: 1, MaxAttempts: 3}, nil
 		a.cfg.CloseTimeout = 2 * time.Second // the shutdown waits a quarter of it for the subscriber's commit
@@ -145,7 +145,7 @@ func TestB14_AttemptWithAnEarlierDialect(t *testing.T) {
 			files[name] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(string(text), "name: failure_count", "name: unused"))}
 		}
 		earlier.SQL = files
-		a.cfg.Inbox = inboxstore.New(uow.New(uow.SQL(databases["sqlite"].pool), earlier))
+		a.cfg.Inbox = inboxstore.New(uow.New(uow.SQL(a.db.DB), earlier))
 		seen := a.recordAttempts()
 		a.start().send(msg("a"), msg("a"))
 		require.Equal(t, strings.Fields("a1 a2"), seen.all())

@@ -64,9 +64,8 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 	testutil.NeedsPostgres(t, 13, "watermill-sql")
 	onEngines(t, func(t *testing.T, a *app) {
-		pool := databases["postgres"].pool
+		pool := a.db.DB
 		pool.SetMaxOpenConns(2)
-		defer func() { pool.SetMaxOpenConns(4); pool.SetMaxIdleConns(4) }()
 		schema, topic := wmsql.DefaultPostgreSQLSchema{}, strings.ToLower(watermill.NewULID())
 		publisher, err := wmsql.NewPublisher(pool, wmsql.PublisherConfig{SchemaAdapter: schema, AutoInitializeSchema: true}, nil)
 		require.NoError(t, err)

@@ -86,7 +86,7 @@ func TestB14_HooksLeaveSpareConnections(t *testing.T) {
 					if !assert.LessOrEqual(t, running.Add(1), int32(2), "concurrent hooks") {
 						return nil // instead of deadlocking the pool
 					}
-					_, err := databases["postgres"].pool.ExecContext(ctx, "SELECT pg_sleep(0.03)")
+					_, err := a.db.ExecContext(ctx, "SELECT pg_sleep(0.03)")
 					return err
 				}
 				a.failPermanently()
@@ -106,8 +106,7 @@ func TestB14_HooksLeaveSpareConnections(t *testing.T) {
 
 func TestB14_HookMessagesKeepTheirDetails(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
-		pool, outbox := databases["sqlite"].pool, outboxstore.New(a.store.UnitOfWork())
-		t.Cleanup(func() { _, _ = pool.Exec("DELETE FROM outbox_messages") })
+		outbox := outboxstore.New(a.store.UnitOfWork())
 		due := time.Now().Add(time.Hour).Truncate(time.Second)
 		var stored outboxstore.Envelope
 		a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"os"
-	"path"
 	"testing"
 	"time"
 
@@ -83,12 +82,11 @@ func TestB11_InterleavedTransitionsKeepTheMessage(t *testing.T) {
 		states, firsts, seconds = []string{"blocked", "dead"}, all, all
 	}
 	onEngines(t, func(t *testing.T, a *app) {
-		db := databases[path.Base(t.Name())]
 		for _, state := range states {
 			for _, first := range firsts {
 				for _, second := range seconds {
 					at := 0
-					for interleave(a, db, state, first, second, at) {
+					for interleave(a, state, first, second, at) {
 						at++
 					}
 					require.Positive(t, at)
@@ -101,11 +99,10 @@ func TestB11_InterleavedTransitionsKeepTheMessage(t *testing.T) {
 // Both serial orders keep the corrected payload, so every interleaving must keep it too.
 func TestB11_InterleavedCorrectionIsKept(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
-		db := databases[path.Base(t.Name())]
 		for state, second := range map[string]string{"blocked": "give up", "dead": "replay"} {
-			for at := 0; interleave(a, db, state, "correct", second, at); at++ {
+			for at := 0; interleave(a, state, "correct", second, at); at++ {
 				var rows int
-				require.NoError(t, db.pool.QueryRowContext(t.Context(), "SELECT count(*) FROM inbox_stored WHERE payload = 'corrected'").Scan(&rows))
+				require.NoError(t, a.db.QueryRowContext(t.Context(), "SELECT count(*) FROM inbox_stored WHERE payload = 'corrected'").Scan(&rows))
 				require.Equal(t, 1, rows, "%s before statement %d", second, at)
 			}
 		}
@@ -113,9 +110,9 @@ func TestB11_InterleavedCorrectionIsKept(t *testing.T) {
 }
 
 // interleave runs second before statement number at of first. It reports whether first has that many statements.
-func interleave(a *app, db *database, state, first, second string, at int) bool {
+func interleave(a *app, state, first, second string, at int) bool {
 	t, ctx := a.t, a.t.Context()
-	db.clear(t)
+	require.NoError(t, a.db.Clear())
 	a.postpone("orders", ordered("head"), pause)
 	require.NoError(t, transition(ctx, a.sql, "block"))
 	if state == "dead" {
@@ -133,7 +130,7 @@ func interleave(a *app, db *database, state, first, second string, at int) bool 
 		case <-time.After(100 * time.Millisecond): // it may wait for a lock of first; the result must hold in either order
 		}
 	}
-	firstErr := transition(ctx, inboxstore.New(uow.New(hookedPool{uow.SQL(db.pool), hook}, a.sql.UnitOfWork().Dialect())), first)
+	firstErr := transition(ctx, inboxstore.New(uow.New(hookedPool{uow.SQL(a.db.DB), hook}, a.sql.UnitOfWork().Dialect())), first)
 	if statements <= at {
 		require.NoError(t, firstErr)
 		return false

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"regexp"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -58,7 +57,6 @@ func (c *renewalCounter) observe(query string) {
 // leaseApp is an app with a short lease, and a place at which a test can hold one delivery.
 type leaseApp struct {
 	*app
-	db      *sql.DB
 	counter *renewalCounter
 	held    atomic.Bool
 	release func()
@@ -67,8 +65,8 @@ type leaseApp struct {
 
 func newLeaseApp(a *app) *leaseApp {
 	d := a.sql.UnitOfWork().Dialect()
-	l := &leaseApp{app: a, db: databases[strings.Split(a.t.Name(), "/")[1]].pool}
-	l.counter = &renewalCounter{Beginner: uow.SQL(l.db)}
+	l := &leaseApp{app: a}
+	l.counter = &renewalCounter{Beginner: uow.SQL(a.db.DB)}
 	a.cfg.Inbox, a.cfg.Accepted.Lease = unchecked{inboxstore.New(uow.New(l.counter, d))}, 4*time.Second
 	released := make(chan struct{})
 	l.release = sync.OnceFunc(func() { close(released) })

@@ -4,50 +4,30 @@ package retries_test
 
 import (
 	"context"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+var databases = &harness.Pool{PostgresDriver: "pgx", Connections: 4}
 
-type scenario func(*testing.T, *app)
+func TestMain(m *testing.M) { databases.Main(m) }
 
-// inMemory runs a scenario on the memory store, with a fake clock.
-func inMemory(t *testing.T, run scenario) {
-	synctest.Test(t, func(t *testing.T) { run(t, newApp(t, inboxstore.NewMemory(uow.NewMemory()), time.Second)) })
+var suite = harness.Suite[*app]{
+	Pool:   databases,
+	Memory: func(t *testing.T) *app { return newApp(t, inboxstore.NewMemory(uow.NewMemory()), time.Second) },
+	SQL: func(t *testing.T, db *harness.Database) *app {
+		s := inboxstore.New(uow.New(db.Beginner, db.Dialect))
+		a := newApp(t, s, 200*time.Millisecond)
+		a.db, a.cfg.Inbox = db, unchecked{s}
+		return a
+	},
 }
 
-func onAllStores(t *testing.T, run scenario) {
-	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
-	onSQL(t, run)
-}
-
-func onSQL(t *testing.T, run scenario) { onEngines(t, run, "sqlite", "postgres", "mariadb") }
-
-func onEngines(t *testing.T, run scenario, engines ...string) {
-	for _, engine := range engines {
-		databases[engine].retain(t)
-	}
-	t.Parallel() // all tests retain their databases before the first of them continues
-	var running sync.WaitGroup
-	for _, engine := range engines {
-		running.Go(func() {
-			t.Run(engine, func(t *testing.T) {
-				s := databases[engine].acquire(t, engine)
-				a := newApp(t, s, 200*time.Millisecond)
-				a.cfg.Inbox = unchecked{s}
-				run(t, a)
-			})
-		})
-	}
-	running.Wait()
-}
+var inMemory, onAllStores, onSQL, onEngines = suite.InMemory, suite.OnAllStores, suite.OnSQL, suite.OnEngines
 
 // unchecked skips the schema check at startup, which takes longer than most scenarios.
 type unchecked struct{ *inboxstore.Store }

@@ -1,0 +1,41 @@
+package harness
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+)
+
+// Suite runs a package's scenarios, each of which receives a fixture of type F.
+type Suite[F any] struct {
+	Pool   *Pool
+	Memory func(*testing.T) F            // builds the fixture on memory stores
+	SQL    func(*testing.T, *Database) F // builds the fixture on a borrowed database
+}
+
+// InMemory runs a scenario on memory stores, with a fake clock.
+func (s Suite[F]) InMemory(t *testing.T, run func(*testing.T, F)) {
+	synctest.Test(t, func(t *testing.T) { run(t, s.Memory(t)) })
+}
+
+// OnAllStores runs a scenario in memory and on every engine. It marks t as parallel.
+func (s Suite[F]) OnAllStores(t *testing.T, run func(*testing.T, F)) {
+	t.Run("memory", func(t *testing.T) { s.InMemory(t, run) })
+	s.OnSQL(t, run)
+}
+
+// OnSQL runs a scenario on every engine. It marks t as parallel.
+func (s Suite[F]) OnSQL(t *testing.T, run func(*testing.T, F)) {
+	s.OnEngines(t, run, "sqlite", "postgres", "mariadb")
+}
+
+// OnEngines runs a scenario on the named engines concurrently, and waits for them. It marks t as parallel.
+// The databases are reused, so a scenario that changes the schema must use [Pool.Fresh] instead.
+func (s Suite[F]) OnEngines(t *testing.T, run func(*testing.T, F), names ...string) {
+	t.Parallel()
+	var running sync.WaitGroup
+	for _, engine := range names {
+		running.Go(func() { t.Run(engine, func(t *testing.T) { run(t, s.SQL(t, s.Pool.Borrow(t, engine))) }) })
+	}
+	running.Wait()
+}
