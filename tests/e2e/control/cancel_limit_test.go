@@ -29,7 +29,7 @@ func TestF3_CancelAtTheInFlightLimitIsNoFailure(t *testing.T) {
 			return nil
 		})
 		cancelRunRouter(t, r)
-		broker.send("busy")
+		broker.Send("busy")
 		time.Sleep(time.Second)
 		f.accept("canceled", "account", 0)
 		f.accept("next", "account", 0)

@@ -37,7 +37,7 @@ func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *te
 		<-started
 		a.reschedule("claimed", time.Hour)
 		close(proceed)
-		a.broker.send("from the broker")
+		a.broker.Send("from the broker")
 		require.Equal(t, []string{"running", "from the broker"}, a.await(t, 2))
 	})
 }
@@ -51,7 +51,7 @@ func TestF1_F3_DuplicateDoesNotStartARescheduledMessage(t *testing.T) {
 		a.reschedule("a2", time.Hour)
 		a.heal("a1")
 		a.await(t, 1)
-		a.broker.send("a2", "b1")
+		a.broker.Send("a2", "b1")
 		require.Equal(t, []string{"a1", "b1"}, a.await(t, 2))
 		a.reschedule("a2", 0)
 		require.Equal(t, []string{"a1", "b1", "a2"}, a.await(t, 3))

@@ -85,7 +85,7 @@ func (a *orderApp) start(mode string) (stop func()) {
 func (a *orderApp) awaitStored(n int64, ids ...string) {
 	a.t.Helper()
 	handled := len(a.list())
-	a.broker.send(ids...)
+	a.broker.Send(ids...)
 	pauseAwait(a.t, "the stored messages", func() bool { return pauseStored(a.t, a.s).Waiting == n || len(a.list()) > handled })
 	require.Len(a.t, a.list(), handled, "a message has overtaken a stored message")
 }
@@ -114,20 +114,20 @@ func TestF1_PauseKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		a, ids := newOrderApp(t, s), pauseIDs(16)
 		stop := a.start("overtaking")
-		a.broker.send(ids[0])
+		a.broker.Send(ids[0])
 		a.await(t, 1)
 		pauseBilling(t, s)
 		a.awaitStored(6, ids[1:7]...)
 		stop()
 		a.start("overtaking") // knows nothing of the backlog
 		pauseEnd(t, s)
-		a.broker.send(ids[7:9]...)
+		a.broker.Send(ids[7:9]...)
 		a.await(t, 9)
 		pauseAwait(t, "the end of the backlog", func() bool { return pauseStored(t, s).Waiting == 0 })
 		pauseBilling(t, s)
 		a.awaitStored(3, ids[9:12]...)
 		pauseEnd(t, s)
-		a.broker.send(ids[12:]...)
+		a.broker.Send(ids[12:]...)
 		require.Equal(t, ids, a.await(t, len(ids)))
 	})
 }
@@ -141,7 +141,7 @@ func TestF1_PausedBacklogOvertakesFailedAndRescheduledMessages(t *testing.T) {
 		a.awaitStored(5, "a0", "failed", "b0", "later", "c")
 		a.reschedule("later", time.Hour)
 		pauseEnd(t, s)
-		a.broker.send("d")
+		a.broker.Send("d")
 		require.Equal(t, []string{"a0", "b0", "c", "d"}, a.await(t, 4))
 		a.heal("failed")
 		require.Equal(t, "failed", a.await(t, 5)[4])
@@ -164,7 +164,7 @@ func TestF1_ChainKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 		go func() { assert.NoError(t, r.Run(t.Context())) }()
 		a.awaitStored(6, ids[:6]...)
 		pauseEnd(t, s)
-		a.broker.send(ids[6:]...)
+		a.broker.Send(ids[6:]...)
 		require.Equal(t, ids, a.await(t, len(ids)))
 	})
 }
@@ -245,7 +245,7 @@ func TestB13_B15_SwitchingOrderingSettingsKeepsEachKeysOrder(t *testing.T) {
 				pauseEnd(t, s)
 				a.awaitStored(6, "a4")
 				a.heal("a1")
-				a.broker.send("b2")
+				a.broker.Send("b2")
 				ofKey := func(key string) []string {
 					return slices.DeleteFunc(a.await(t, 7), func(id string) bool { return id[:1] != key })
 				}
@@ -308,7 +308,7 @@ func TestB15_KeysRunInParallelAgainAfterASwitch(t *testing.T) {
 		require.Equal(t, []string{"a1", "a2"}, a.await(t, 2))
 		pauseAwait(t, "the empty retry queue", func() bool { return pauseStored(t, s).Waiting == 0 })
 		a.failing.Store("a3")
-		a.broker.send("a3", "b1")
+		a.broker.Send("a3", "b1")
 		require.Equal(t, "b1", a.await(t, 3)[2])
 	})
 }
@@ -319,7 +319,7 @@ func TestB5_ScheduledMessageDoesNotBlockABrokersMessages(t *testing.T) {
 		a.start("parallel keys")
 		a.accept("a timeout", time.Now().Add(time.Hour))
 		a.accept("a accepted", time.Time{})
-		a.broker.send("a1")
+		a.broker.Send("a1")
 		a.await(t, 1)
 
 		a.failing.Store("a2")

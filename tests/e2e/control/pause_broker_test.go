@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,59 +20,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// pauseBroker is a queue that redelivers a nacked message in place, and counts acks and nacks.
+// pauseBroker is a queue that declares its order and an ack deadline.
 type pauseBroker struct {
-	inFlight    int
-	queue       chan string
-	acks, nacks atomic.Int64
+	*fake.Queue
+	inOrder bool
 }
 
 func newPauseBroker(inFlight int) *pauseBroker {
-	return &pauseBroker{inFlight: inFlight, queue: make(chan string, 100)}
+	return &pauseBroker{fake.NewQueue(inFlight, 100), inFlight == 1}
 }
 
-func (b *pauseBroker) send(ids ...string) {
-	for _, id := range ids {
-		b.queue <- id
-	}
-}
-
-func (b *pauseBroker) InOrder() bool              { return b.inFlight == 1 }
+func (b *pauseBroker) InOrder() bool              { return b.inOrder }
 func (b *pauseBroker) AckDeadline() time.Duration { return 30 * time.Second }
-func (b *pauseBroker) Close() error               { return nil }
-
-func (b *pauseBroker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	out := make(chan *message.Message)
-	var workers sync.WaitGroup
-	for range b.inFlight {
-		workers.Go(func() {
-			for ctx.Err() == nil {
-				select {
-				case id := <-b.queue:
-					b.deliver(ctx, id, out)
-				case <-ctx.Done():
-				}
-			}
-		})
-	}
-	go func() { workers.Wait(); close(out) }()
-	return out, nil
-}
-
-func (b *pauseBroker) deliver(ctx context.Context, id string, out chan<- *message.Message) {
-	for {
-		msg := message.NewMessageWithContext(ctx, id, []byte(id))
-		switch acked, err := fake.Deliver(ctx, out, msg); {
-		case err != nil:
-			return
-		case acked:
-			b.acks.Add(1)
-			return
-		default:
-			b.nacks.Add(1)
-		}
-	}
-}
 
 // pauseRuns records the IDs of handler runs.
 type pauseRuns struct {

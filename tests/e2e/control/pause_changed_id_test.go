@@ -47,9 +47,9 @@ func startChangedID(t *testing.T, s stores, handle message.NoPublishHandlerFunc,
 
 func (b *pauseBroker) sendAndAwaitAcks(t *testing.T, ids ...string) {
 	t.Helper()
-	want := b.acks.Load() + int64(len(ids))
-	b.send(ids...)
-	pauseAwait(t, "the acks", func() bool { return b.acks.Load() == want })
+	want := b.Acks() + len(ids)
+	b.Send(ids...)
+	pauseAwait(t, "the acks", func() bool { return b.Acks() == want })
 }
 
 func TestF1_ChangedIDIsNoDuplicateOfAProcessedMessage(t *testing.T) {
@@ -127,9 +127,9 @@ func TestF1_PossibleDuplicateIsHeldIfAMiddlewareFails(t *testing.T) {
 		broker.sendAndAwaitAcks(t, "x")
 		pauseBilling(t, s)
 		broken.Store(true)
-		broker.send("x/2")
+		broker.Send("x/2")
 		time.Sleep(time.Minute)
-		require.EqualValues(t, 1, broker.acks.Load())
+		require.Equal(t, 1, broker.Acks())
 		broken.Store(false)
 		pauseEnd(t, s)
 		require.Equal(t, []string{"x", "x/2"}, runs.await(t, 2))

@@ -28,10 +28,10 @@ func TestF1_UnknownSubscriberGetsNoNacks(t *testing.T) {
 				} else {
 					startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", subscriber, runs.handle) })
 				}
-				broker.send(ids...)
+				broker.Send(ids...)
 				time.Sleep(time.Minute)
 				require.Empty(t, runs.list())
-				require.Zero(t, broker.nacks.Load())
+				require.Zero(t, broker.Nacks())
 				pauseEnd(t, s)
 				require.Equal(t, ids, runs.await(t, len(ids)))
 			})
@@ -52,10 +52,10 @@ func TestF1_ShutdownStoresAMessageThatANackWouldDiscard(t *testing.T) {
 				}
 				pauseBilling(t, s)
 				r := start(cfg)
-				broker.send("a")
+				broker.Send("a")
 				time.Sleep(30 * time.Second)
 				r.stop()
-				require.Zero(t, broker.nacks.Load())
+				require.Zero(t, broker.Nacks())
 				require.Equal(t, 1, r.logged("paused_message_stored_at_shutdown"))
 				pauseEnd(t, s)
 				start(router.SubscriberConfig{})

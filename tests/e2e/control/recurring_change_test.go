@@ -47,7 +47,7 @@ func (d recurringDeployments) outage() {
 func (d recurringDeployments) has(table, condition string) func() bool {
 	return func() bool {
 		var n int
-		require.NoError(d.t, d.QueryRow("SELECT count(*) FROM "+table+" WHERE "+condition).Scan(&n))
+		require.NoError(d.t, d.db.QueryRow("SELECT count(*) FROM "+table+" WHERE "+condition).Scan(&n))
 		return n > 0
 	}
 }

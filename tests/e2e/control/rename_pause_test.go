@@ -27,9 +27,9 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 		}
 		_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "billing", By: "alice", Reason: "the provider is down"})
 		require.NoError(t, err)
-		broker.send("a")
+		broker.Send("a")
 		r := start(router.Config{Service: "shop"})
-		pauseAwait(t, "the ack", func() bool { return broker.acks.Load() == 1 })
+		pauseAwait(t, "the ack", func() bool { return broker.Acks() == 1 })
 		require.Empty(t, runs.list())
 		require.Equal(t, 1, r.logged("former_consumer_paused"))
 		require.Equal(t, []string{"billing", "shop/billing"}, pausedNames(t, s.inbox))
@@ -46,7 +46,7 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 		// The remaining pause may be another service's. It affects neither a restart nor a new service.
 		for i, cfg := range []router.Config{{Service: "shop"}, {Service: "statistics", NewService: true}} {
 			broker = newPauseBroker(1)
-			broker.send("b")
+			broker.Send("b")
 			r = start(cfg)
 			runs.await(t, 2+i)
 			r.stop()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -20,7 +21,7 @@ func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, source := inboxstore.NewMemory(uow.NewMemory()), newBroker()
 		r, err := router.New(router.Config{
-			Inbox: store, Retry: router.Retry{Tries: 2}, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: newSink()},
+			Inbox: store, Retry: router.Retry{Tries: 2}, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: &fake.Publisher{}},
 		}, nil)
 		require.NoError(t, err)
 		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(decode))

@@ -8,11 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
@@ -120,9 +120,10 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 
 // run is the system's counterpart of predict. Published rows are deleted, so the outbox cannot hide a tick that is appended twice.
 func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
-	outbox, sink := outboxstore.NewMemory(uow.NewMemory()), &tickSink{midnight: time.Now()}
+	outbox, midnight := outboxstore.NewMemory(uow.NewMemory()), time.Now() // the start of the fake clock
 	time.Sleep(tickOffset)
 	for _, ph := range p.Phases {
+		sink := &fake.Publisher{}
 		_, err := outbox.Resume(t.Context(), outputTopic)
 		require.NoError(t, err)
 		if ph.Paused {
@@ -146,26 +147,13 @@ func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
 		time.Sleep(ph.Length)
 		stop()
 		replicas.Wait()
-		slices.Sort(sink.ticks)
-		published, sink.ticks = append(published, sink.ticks), nil
+		var ticks []time.Duration
+		for _, msg := range sink.Messages() {
+			tick, _ := router.Tick(msg)
+			ticks = append(ticks, tick.Sub(midnight))
+		}
+		slices.Sort(ticks)
+		published = append(published, ticks)
 	}
 	return published
 }
-
-type tickSink struct {
-	midnight time.Time // the start of the fake clock
-	mu       sync.Mutex
-	ticks    []time.Duration
-}
-
-func (s *tickSink) Publish(_ string, messages ...*message.Message) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, msg := range messages {
-		tick, _ := router.Tick(msg)
-		s.ticks = append(s.ticks, tick.Sub(s.midnight))
-	}
-	return nil
-}
-
-func (s *tickSink) Close() error { return nil }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -232,7 +233,7 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 		source = router.Configure(source, cfg)
 	}
 	if s.cfg.Embedded {
-		r.Router.AddHandler(name, topic, source, outputTopic, newSink(), s.app.handler(topic))
+		r.Router.AddHandler(name, topic, source, outputTopic, &fake.Publisher{}, s.app.handler(topic))
 	} else {
 		r.AddHandler(name, topic, source, outputTopic, nil, s.app.handler(topic))
 	}
@@ -276,8 +277,8 @@ func (s *system) startChain() error {
 		}
 		closers = append(closers, stored.Close)
 		// The handlers' own publishers are never read: output only counts if it went through the outbox.
-		r.AddHandler(topic, topic, source, outputTopic, newSink(), s.app.handler(topic))
-		r.AddHandler(topic+"_stored", topic, stored, outputTopic, newSink(), s.app.handler(topic))
+		r.AddHandler(topic, topic, source, outputTopic, &fake.Publisher{}, s.app.handler(topic))
+		r.AddHandler(topic+"_stored", topic, stored, outputTopic, &fake.Publisher{}, s.app.handler(topic))
 	}
 	err = s.launch(r.Run, r.Running())
 	s.stops = append(s.stops, closers...) // Watermill's router does not wait for its subscribers to close
