@@ -128,7 +128,9 @@ func TestB4_ProcessedRetryLosesNoLease(t *testing.T) {
 	onSQL(t, func(t *testing.T, a *app) {
 		var all []*leaseApp
 		for _, mode := range []string{"transactional", "shared", "batch", "leased"} {
-			l := newLeaseApp(newApp(t, a.store, a.cfg.Accepted.Poll))
+			own := newApp(t, a.store, a.cfg.Accepted.Poll)
+			own.db = a.db
+			l := newLeaseApp(own)
 			l.consumer = mode
 			l.postpone("orders", ordered("m1"), time.Microsecond)
 			l.startInMode(mode, l.holdAfter)

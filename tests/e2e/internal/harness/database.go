@@ -4,7 +4,6 @@ package harness
 import (
 	"database/sql"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/jmoiron/sqlx"
@@ -64,7 +63,7 @@ func (d *Database) Migrate(t testing.TB, statements ...string) {
 	require.NoError(t, sqlx.NewDb(d.DB, d.Engine).Select(&tables, engines[d.Engine].listTables))
 	d.Tables = nil
 	for _, table := range tables {
-		if table != "inbox_schema" && !strings.Contains(table, "version") {
+		if table != "inbox_schema" && table != "inbox_schema_history" {
 			d.Tables = append(d.Tables, table)
 		}
 	}

@@ -52,7 +52,7 @@ func (p *Pool) Open(t testing.TB, engine, dsn string) *Database {
 }
 
 // Fresh returns a new migrated database, and drops it when t ends. It costs far more than [Pool.Borrow]. Use it for
-// a test that changes the schema or a session, reads the server's statistics, or runs in a synctest bubble.
+// a test that leaves a changed schema or session, reads the server's statistics, or runs in a synctest bubble.
 func (p *Pool) Fresh(t testing.TB, engine string) *Database {
 	d := p.Open(t, engine, NewDSN(t, engine))
 	d.Migrate(t, p.Setup...)

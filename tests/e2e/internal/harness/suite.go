@@ -30,7 +30,7 @@ func (s Suite[F]) OnSQL(t *testing.T, run func(*testing.T, F)) {
 }
 
 // OnEngines runs a scenario on the named engines concurrently, and waits for them. It marks t as parallel.
-// The databases are reused, so a scenario that changes the schema must use [Pool.Fresh] instead.
+// The databases are reused, so a scenario that leaves a changed schema must use [Pool.Fresh] instead.
 func (s Suite[F]) OnEngines(t *testing.T, run func(*testing.T, F), names ...string) {
 	t.Parallel()
 	var running sync.WaitGroup
