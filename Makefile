@@ -39,7 +39,7 @@ endif
 # With -trimpath, the build cache does not depend on the checkout's directory, so a new clone compiles only the
 # packages that differ. Code compiles and links faster without debug information, and the packages under tests/
 # also without inlining. These targets get the same flags, so that the linter and the tests share their builds.
-docs verify lint test test-extended: GOFLAGS += -trimpath -gcflags=all=-dwarf=false '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l' '-ldflags=-s -w'
+docs verify lint test test-extended test-release: GOFLAGS += -trimpath -gcflags=all=-dwarf=false '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l' '-ldflags=-s -w'
 
 WITH_SERVICES := go run ./tests/services/run
 WITHOUT       := env -u WATERMILL_INBOX_POSTGRES_DSN -u WATERMILL_INBOX_AMQP_URL -u WATERMILL_INBOX_PGBOUNCER_DSN
@@ -75,39 +75,47 @@ services: ## Start temporary servers, print their environment variables, and wai
 .PHONY: test-unit
 test-unit: ## Run the tests that need no server
 	$(WITHOUT) go test -short work
-	@echo "make test-unit: skipped the tests that need a server; make test and make test-extended run them."
+	@echo "make test-unit: skipped the tests that need a server; make test, .ci/run and make test-release run them."
 
-# tests/ci/gotest/plan.go defines the two tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
+# tests/ci/gotest/plan.go defines the tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
 # The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
-# Results are never cached, because they depend on the servers.
+# Go caches the result of a package that reads no server's address. GOFLAGS=-count=1 disables that.
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
-TEST_FLAGS = -count=1 -vet=off -tags stress -shuffle=on -timeout $(TIMEOUT)
+TEST_FLAGS = -vet=off -tags stress -timeout $(TIMEOUT)
 
 # Creating and dropping databases costs much less in memory. Set TMPDIR to use a disk.
 MEMORY_DIR = $(shell findmnt -nb -o AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "/dev/shm" }')
-test test-extended test-matrix: export TMPDIR ?= $(or $(MEMORY_DIR),/tmp)
+test test-extended test-release test-matrix: export TMPDIR ?= $(or $(MEMORY_DIR),/tmp)
 # The compiler, the linker and the tests use less CPU with fewer garbage collections.
-test test-extended test-matrix: export GOGC ?= 200
+test test-extended test-release test-matrix: export GOGC ?= 200
 
-# .ci/run sets BEFORE_EXTENDED, to omit the packages that make test-extended tests with the same dependency versions.
+NEED_CC = [ -z "$(RACE)" ] || command -v $$(go env CC) >/dev/null || \
+  { echo "The race detector needs a C compiler. Add RACE= or run: sudo apt-get install gcc libc6-dev" >&2; exit 1; }
+
+# .ci/run sets BEFORE_EXTENDED, which omits the packages that make test-extended runs in full.
 .PHONY: test
-test: ## Test the library and the CLI on Postgres, RabbitMQ and SQLite
+test: ## Test every feature on SQLite, Postgres and RabbitMQ
 	@echo "make test: starts temporary Postgres and RabbitMQ servers. As root without Docker, it installs missing ones with apt-get."
-	@$(WITH_SERVICES) -only postgres,rabbitmq -- $(GOTEST) $(if $(BEFORE_EXTENDED),-before-extended) -- -p 4 -parallel 4 $(TEST_FLAGS)
+	@$(WITH_SERVICES) -only postgres,rabbitmq -- $(GOTEST) $(if $(BEFORE_EXTENDED),-tier core-in-ci) -- -p 4 -parallel 4 $(TEST_FLAGS)
 
 .PHONY: test-extended
-test-extended: ## Test with the race detector, all servers and the oldest dependencies
-	@echo "make test-extended: starts temporary Postgres, RabbitMQ, PgBouncer, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
+test-extended: ## Add the race detector, other drivers, MariaDB, Kafka, costs and models; part of .ci/run
+	@echo "make test-extended: starts temporary Postgres, RabbitMQ, PgBouncer and MariaDB servers. As root, it installs missing ones with apt-get."
+	@$(NEED_CC)
+	@$(WITH_SERVICES) -only postgres,rabbitmq,pgbouncer,mariadb -- $(GOTEST) -tier extended -- -parallel 3 $(RACE) $(TEST_FLAGS)
+
+.PHONY: test-release
+test-release: ## Test the browser, installation, the release script, other brokers, the benchmark and seeded faults
+	@echo "make test-release: starts temporary Postgres, RabbitMQ, PgBouncer, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
 	@[ "$$EUID" = 0 ] || command -v chromium chromium-browser google-chrome >/dev/null || \
 	  { echo "Chromium is missing. Run: sudo apt-get install chromium fonts-dejavu-core" >&2; exit 1; }
-	@[ -z "$(RACE)" ] || command -v $$(go env CC) >/dev/null || \
-	  { echo "The race detector needs a C compiler. Add RACE= or run: sudo apt-get install gcc libc6-dev" >&2; exit 1; }
-	@$(WITH_SERVICES) -- $(GOTEST) -extended -- -parallel 3 $(RACE) $(TEST_FLAGS)
+	@$(NEED_CC)
+	@$(WITH_SERVICES) -- $(GOTEST) -tier release -- -parallel 3 -count=1 $(RACE) $(TEST_FLAGS)
 
 # tests/ci/gotest/entries.go lists the entries. The umask lets the servers' unprivileged users read what micromamba installs.
 .PHONY: test-matrix
 test-matrix: ## Test on other server versions and on clusters; needs micromamba: ONLY=regexp
-	@umask 022 && go run ./tests/ci/gotest -matrix -only '$(value ONLY)' -- -parallel 4 $(TEST_FLAGS)
+	@umask 022 && go run ./tests/ci/gotest -matrix -only '$(value ONLY)' -- -parallel 4 -count=1 -shuffle=on $(TEST_FLAGS)
 
 .PHONY: lint
 lint: $(LINT) ## Run the linters, including the import rules

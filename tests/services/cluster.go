@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 )
 
@@ -27,7 +28,7 @@ func (c *Cluster) URLs() []string {
 
 // Stop kills every node and deletes the cluster's data. A second Stop does nothing.
 func (c *Cluster) Stop() error {
-	err := (&Running{servers: c.Nodes}).Stop()
+	err := (&Running{servers: c.Nodes, log: io.Discard}).Stop()
 	if c.epmd != nil {
 		err = errors.Join(err, c.epmd.crash())
 	}

@@ -97,6 +97,11 @@ func (p *process) ended() bool {
 	}
 }
 
+// cpu returns the CPU time of a process that has ended, including the children that it has waited for.
+func (p *process) cpu() time.Duration {
+	return p.cmd.ProcessState.UserTime() + p.cmd.ProcessState.SystemTime()
+}
+
 // stop asks for a clean end and insists when there is none in time.
 func (p *process) stop() error {
 	if !p.ended() {

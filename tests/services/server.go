@@ -73,6 +73,7 @@ type Server struct {
 	kind    kind
 	node    *node // nil: not ours
 	running []*process
+	cpu     time.Duration // of the processes that have ended
 }
 
 // Name is the name by which Options.Only and Running.Server know it.
@@ -122,6 +123,7 @@ func (s *Server) end(how func(*process) error) error {
 	var failures []error
 	for i := len(s.running) - 1; i >= 0; i-- {
 		failures = append(failures, how(s.running[i]))
+		s.cpu += s.running[i].cpu()
 	}
 	s.running = nil
 	return errors.Join(failures...)

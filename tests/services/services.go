@@ -43,6 +43,7 @@ type Options struct {
 type Running struct {
 	servers []*Server
 	dir     *directory
+	log     io.Writer
 }
 
 // Start returns when every server answers a client, or with one error and nothing left running. Unless the servers are
@@ -58,7 +59,7 @@ func Start(ctx context.Context, options Options) (*Running, error) {
 	if !options.Private {
 		leaveBroker(options.Log)
 	}
-	running := &Running{}
+	running := &Running{log: options.Log}
 	if err := running.start(ctx, chosen, options); err != nil {
 		return nil, errors.Join(err, running.Stop())
 	}
@@ -184,6 +185,11 @@ func (r *Running) Stop() error {
 		group.Go(func() { failures[i] = server.last() })
 	}
 	group.Wait()
+	for _, server := range r.servers {
+		if server.kind.bin != "" && server.cpu > 0 { // a container's CPU time is unknown
+			_, _ = fmt.Fprintf(r.log, "services: %s used %.1f CPU seconds\n", server.Name(), server.cpu.Seconds())
+		}
+	}
 	r.servers = nil
 	if r.dir != nil {
 		failures = append(failures, r.dir.remove())

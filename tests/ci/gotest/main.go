@@ -1,15 +1,17 @@
-// Command gotest runs one tier of the tests and reports its time, its slow tests and its flaky tests.
+// Command gotest runs one tier of the tests. It reports the time, the CPU time of each package, and the slow and flaky tests.
 //
-//	go run ./tests/ci/gotest [-extended | -before-extended] [-started UNIXTIME] -- [GO TEST FLAGS]
+//	go run ./tests/ci/gotest [-tier core|core-in-ci|extended|release] [-started UNIXTIME] -- [GO TEST FLAGS]
 //	go run ./tests/ci/gotest -matrix [-only REGEXP] -- [GO TEST FLAGS]
 //
 // Run it in the repository root. A tier needs the servers in the environment; the matrix starts its own.
-// A skipped test fails the run, unless package tier skipped it.
+// A skipped test fails the run, unless package testutil skipped it.
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -18,40 +20,50 @@ import (
 )
 
 func main() {
-	isExtended := flag.Bool("extended", false, "run the extended tier")
-	beforeExtended := flag.Bool("before-extended", false, "omit the packages that the extended tier tests with the same dependency versions")
+	tier := flag.String("tier", "core", "tier to run")
 	started := flag.Int64("started", time.Now().Unix(), "Unix time at which the run began, to include server startup in the report")
 	isMatrix := flag.Bool("matrix", false, "run the matrix of server versions and clusters")
 	only := flag.String("only", "", "regular expression that selects entries of the matrix")
 	flag.Parse()
+	var err error
 	if *isMatrix {
-		if err := runMatrix(*only, flag.Args()); err != nil {
-			_, _ = fmt.Fprintln(os.Stderr, "make test-matrix:", err)
-			os.Exit(1)
-		}
-		return
-	}
-	chosen, other := core, extended
-	if *isExtended {
-		chosen, other = extended, core
-	}
-	found, err := chosen.list(".")
-	elsewhere := len(chosen.exclude)
-	if err == nil && *beforeExtended && !*isExtended {
-		var repeated packages
-		repeated, err = extended.list(".")
-		elsewhere += found.omit(repeated)
+		err = runMatrix(*only, flag.Args())
+	} else {
+		err = runTier(*tier, time.Unix(*started, 0), flag.Args())
 	}
 	if err != nil {
-		_, _ = fmt.Fprintf(os.Stderr, "gotest: list the packages: %v\n", err)
+		_, _ = fmt.Fprintln(os.Stderr, "gotest:", err)
 		os.Exit(1)
 	}
-	fmt.Printf("%s: building and testing %d packages; %d more run only in %s\n", chosen.name, len(found.paths), elsewhere, other.name)
-	// Tests cannot stop external servers, so some of them skip.
-	v := verdict{out: os.Stdout, allowSkips: os.Getenv(services.ExternalVariable) != "", allowDeferred: !*isExtended, run: found.goTest}
-	ok := v.of(slices.Concat(chosen.flags, flag.Args()), found.paths)
-	fmt.Println(chosen.timing(time.Since(time.Unix(*started, 0))))
+}
+
+func runTier(tier string, started time.Time, flags []string) error {
+	chosen, ok := plans[tier]
 	if !ok {
-		os.Exit(1)
+		return fmt.Errorf("-tier is %q; use one of %q", tier, slices.Sorted(maps.Keys(plans)))
 	}
+	found, err := chosen.list(".")
+	if err != nil {
+		return fmt.Errorf("list the packages: %w", err)
+	}
+	if found.meter, err = newMeter("."); err != nil {
+		return err
+	}
+	fmt.Printf("%s: building and testing %d packages\n", chosen.name, len(found.paths))
+	// Go reruns a cached test if a server's address has changed. External servers keep their addresses.
+	external := os.Getenv(services.ExternalVariable) != ""
+	if external || os.Getenv("WATERMILL_INBOX_KAFKA_BROKERS") != "" {
+		flags = append([]string{"-count=1"}, flags...)
+	}
+	v := verdict{
+		out: os.Stdout, run: found.goTest, beforeResult: found.meter.print,
+		allowSkips:    external, // tests cannot stop external servers, so some of them skip
+		allowDeferred: slices.Contains(chosen.flags, "-short"),
+	}
+	ok = v.of(slices.Concat(chosen.flags, flags), found.paths)
+	fmt.Println(timing(chosen.name, time.Since(started), budget(".", chosen.name)))
+	if !ok {
+		return errors.New("the tests did not pass")
+	}
+	return nil
 }

@@ -68,7 +68,7 @@ func TestTaggedTestsRunOnlyInTheMatrix(t *testing.T) {
 		"tests/e2e/brokers/long_test.go":  file("//go:build matrix", "TestLong"),
 		"unlisted/long_test.go":           file("//go:build unix && matrix", "TestUnlisted"),
 	}))
-	found, err := extended.list(root)
+	found, err := preRelease.list(root)
 	require.NoError(t, err)
 	assert.Equal(t, []string{library + "/tests/e2e/brokers"}, found.paths)
 

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -24,6 +25,7 @@ type packages struct {
 	builds map[string]build // by import path
 
 	files []testFile // of the whole repository
+	meter *meter     // optional
 }
 
 // testFile is a file of tests.
@@ -75,7 +77,7 @@ func (p plan) list(root string) (packages, error) {
 	found := packages{root: root, builds: map[string]build{}, files: files}
 	for _, dir := range slices.Concat(slowFirst, dirs) {
 		importPath := path.Join(library, dir)
-		if !slices.Contains(dirs, dir) || slices.Contains(p.exclude, dir) || slices.Contains(found.paths, importPath) {
+		if !slices.Contains(dirs, dir) || !p.includes(dir) || slices.Contains(found.paths, importPath) {
 			continue
 		}
 		found.paths = append(found.paths, importPath)
@@ -83,16 +85,6 @@ func (p plan) list(root string) (packages, error) {
 		found.builds[importPath] = build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace}
 	}
 	return found, err
-}
-
-// omit removes the packages that other tests with the same dependency versions, and returns their number.
-func (p *packages) omit(other packages) int {
-	before := len(p.paths)
-	p.paths = slices.DeleteFunc(p.paths, func(importPath string) bool {
-		b, tested := other.builds[importPath]
-		return tested && b.oldest == p.builds[importPath].oldest
-	})
-	return before - len(p.paths)
 }
 
 // ignored matches the directory names that the go command ignores.
@@ -130,7 +122,22 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
 	events, out := io.Pipe()
 	var tests errgroup.Group
-	for _, cmd := range p.commands(flags, paths) {
+	commands := p.commands(flags, paths)
+	for _, cmd := range commands {
+		if p.meter == nil {
+			break
+		}
+		finish, err := p.meter.attach(cmd)
+		if err != nil {
+			return err
+		}
+		defer func() {
+			if err := finish(); err != nil { // the tests' result does not depend on the figures
+				_, _ = fmt.Fprintln(os.Stderr, "gotest: read the CPU times:", err)
+			}
+		}()
+	}
+	for _, cmd := range commands {
 		cmd.Stdout, cmd.Stderr = &lines{out: out}, os.Stderr
 		tests.Go(cmd.Run)
 	}

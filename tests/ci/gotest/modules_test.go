@@ -41,25 +41,35 @@ func TestNoModuleIsForgotten(t *testing.T) {
 }
 
 func TestEveryPackageIsInATier(t *testing.T) {
-	testutil.Extended(t) // "go list" downloads the dependencies of both tiers
-	found, err := extended.list("../../..")
-	require.NoError(t, err)
+	testutil.Extended(t) // "go list" downloads the dependencies of all tiers
 	list := exec.Command("go", "list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "work")
 	list.Env = append(os.Environ(), "GOWORK=")
 	out, err := list.Output()
 	require.NoError(t, err)
-	short, err := core.list("../../..")
-	require.NoError(t, err)
-	both := slices.Concat(found.paths, short.paths)
-	slices.Sort(both)
-	assert.ElementsMatch(t, strings.Fields(string(out)), slices.Compact(both))
+	assert.ElementsMatch(t, strings.Fields(string(out)), pathsOf(t, coreInCI, extended, preRelease), "each package runs exactly once")
+}
+
+func pathsOf(t *testing.T, plans ...plan) (paths []string) {
+	for _, p := range plans {
+		found, err := p.list("../../..")
+		require.NoError(t, err)
+		paths = append(paths, found.paths...)
+	}
+	return paths
+}
+
+func TestPlansListExistingPackages(t *testing.T) {
+	all := pathsOf(t, plan{})
+	for _, dir := range slices.Concat(coreOnly, extendedOnly, releaseOnly, noRace, slowFirst, neverRerun) {
+		assert.Contains(t, all, library+"/"+dir)
+	}
 }
 
 func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
-	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/bench", library + "/tests/e2e/inbox"})
-	assert.Equal(t, []string{"-v", library + "/tests/bench"}, commands[build{noRace: true}].Args[3:])
+	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/compat", library + "/tests/e2e/inbox"})
+	assert.Equal(t, []string{"-v", library + "/tests/compat"}, commands[build{noRace: true}].Args[3:])
 	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[build{}].Args[3:])
 }
 
@@ -77,14 +87,9 @@ func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 }
 
 func TestOnlyRepeatedPackagesAreOmitted(t *testing.T) {
-	found, err := core.list("../../..")
-	require.NoError(t, err)
-	repeated, err := extended.list("../../..")
-	require.NoError(t, err)
-	assert.Positive(t, found.omit(repeated))
-	assert.NotContains(t, found.paths, library+"/tests/e2e/inbox")
-	assert.Contains(t, found.paths, library+"/uow", "the extended tier uses other dependency versions")
-	assert.Contains(t, found.paths, library+"/examples/orm", "the extended tier excludes it")
+	assert.Subset(t, pathsOf(t, coreInCI, extended), pathsOf(t, core), ".ci/run runs every package of make test")
+	assert.Contains(t, pathsOf(t, core), library+"/uow")
+	assert.NotContains(t, pathsOf(t, coreInCI), library+"/uow", "the extended tier runs it")
 }
 
 func TestConcurrentOutputIsNotMixed(t *testing.T) {
@@ -98,7 +103,15 @@ func TestConcurrentOutputIsNotMixed(t *testing.T) {
 }
 
 func TestTimeIsReportedBesideTheBudget(t *testing.T) {
-	assert.Equal(t, "make test took 2m5s (budget 5m0s with warm caches)", core.timing(125*time.Second))
+	assert.Equal(t, "make test took 2m5s (budget 5m0s with warm caches)", timing("make test", 125*time.Second, 5*time.Minute))
 	assert.Equal(t, "make test took 5m1s (budget 5m0s with warm caches): OVER BUDGET (not a failure; a first run also downloads and compiles)",
-		core.timing(301*time.Second))
+		timing("make test", 301*time.Second, 5*time.Minute))
+	assert.Equal(t, "make test-extended took 2m5s", timing("make test-extended", 125*time.Second, 0))
+}
+
+func TestEveryTierHasABudget(t *testing.T) {
+	for _, command := range []string{core.name, ".ci/run", preRelease.name} {
+		assert.Positive(t, budget("../../..", command), "the row of %s in CONTRIBUTING.md", command)
+	}
+	assert.Zero(t, budget("../../..", extended.name), "it is a step of .ci/run")
 }

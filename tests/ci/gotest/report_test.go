@@ -136,7 +136,7 @@ func TestOnlyTheCoreTierMayDeferTests(t *testing.T) {
 	assert.False(t, accepts(false, passing+deferred))
 	assert.False(t, accepts(true, passing+skipping))
 	assert.False(t, accepts(true, deferred), "no test ran")
-	excluded := strings.ReplaceAll(deferred, `"c"`, `"`+library+"/"+extended.exclude[0]+`"`)
+	excluded := strings.ReplaceAll(deferred, `"c"`, `"`+library+"/"+coreOnly[0]+`"`)
 	assert.False(t, accepts(true, passing+excluded), "neither tier would run the test")
 }
 
