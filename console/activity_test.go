@@ -94,7 +94,7 @@ func BenchmarkActivity(b *testing.B) {
 		dsn          func(testing.TB) string
 	}{
 		{dialect.SQLite, "sqlite", "(%d - t.i * %d) * 1000000", sqliteFile},
-		{dialect.Postgres, "postgres", "to_timestamp(%d - t.i * %d)", func(t testing.TB) string { return servicetest.PostgresDSN(t) }},
+		{dialect.Postgres, "postgres", "to_timestamp(%d - t.i * %d)", func(t testing.TB) string { return servicetest.MigratedPostgresDSN(t) }},
 	} {
 		b.Run(db.driver, func(b *testing.B) {
 			s := openBench(b, db.dialect, db.driver, db.dsn(b))

@@ -20,7 +20,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	_ "github.com/lib/pq"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/console"
@@ -34,7 +33,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 // bench is a page over an empty database, mounted below a prefix as an application has it.
 type bench struct {
@@ -54,7 +53,7 @@ func onEach(t *testing.T, test func(*testing.T, *bench)) {
 		test(t, newBench(t, dialect.SQLite, "sqlite", sqliteFile(t)))
 	})
 	t.Run("postgres", func(t *testing.T) {
-		test(t, newBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t)))
+		test(t, newBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t)))
 	})
 }
 
@@ -77,8 +76,8 @@ var sqliteTemplate struct {
 	data []byte
 }
 
-// openMigrated opens an empty database with all migrations applied.
-func openMigrated(t testing.TB, d dialect.Dialect, driver, dsn string) *sql.DB {
+// openMigrated opens an empty database with all migrations applied. A Postgres database must already have them.
+func openMigrated(t testing.TB, driver, dsn string) *sql.DB {
 	path, isFile := strings.CutPrefix(strings.Split(dsn, "?")[0], "file:")
 	if isFile {
 		sqliteTemplate.Do(func() {
@@ -94,14 +93,12 @@ func openMigrated(t testing.TB, d dialect.Dialect, driver, dsn string) *sql.DB {
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	if !isFile {
-		require.NoError(t, migrate.Up(t.Context(), db, d))
-	}
+	db.SetMaxIdleConns(8) // the default closes most connections after each page
 	return db
 }
 
 func openBench(t testing.TB, d dialect.Dialect, driver, dsn string, opts ...uow.SQLOption) *bench {
-	db := openMigrated(t, d, driver, dsn)
+	db := openMigrated(t, driver, dsn)
 	work := uow.New(uow.SQL(db, opts...), d)
 	b := &bench{db: db, inbox: inboxstore.New(work), outbox: outboxstore.New(work), log: testlog.New(), access: console.Operator}
 	b.access.User = "ann"

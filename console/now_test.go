@@ -76,7 +76,7 @@ func TestE1_DatabaseIsBlamedForItsOwnFaultsOnly(t *testing.T) {
 		require.Less(t, status, 500, b.log)
 	})
 	t.Run("timeout", func(t *testing.T) {
-		b := newBench(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t))
+		b := newBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t))
 		b.cfg.Timeout = time.Second
 		b.serve(t)
 		tx, err := b.db.BeginTx(t.Context(), nil)

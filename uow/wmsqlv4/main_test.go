@@ -20,7 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
@@ -113,11 +112,10 @@ type site struct {
 
 func newSite(t *testing.T) site {
 	testutil.NeedsPostgres(t, 13, "watermill-sql")
-	dsn := servicetest.PostgresDSN(t)
+	dsn := servicetest.MigratedPostgresDSN(t)
 	admin, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, admin.Close()) })
-	require.NoError(t, migrate.Up(t.Context(), admin.DB, dialect.Postgres))
 	admin.MustExec(`CREATE TABLE effects (topic text NOT NULL, message_id text NOT NULL)`)
 	return site{admin, dsn, "orders"}
 }

@@ -13,14 +13,18 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(buildDir)
-		os.Exit(code)
-	}))
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(removingTool{m}) }
+
+// removingTool runs the tests, and then deletes buildDir.
+type removingTool struct{ tests *testing.M }
+
+func (r removingTool) Run() int {
+	defer func() { _ = os.RemoveAll(buildDir) }()
+	return r.tests.Run()
 }
 
 // buildDir holds the executable that all tests share. It is empty until a test needs the tool.

@@ -70,15 +70,15 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 	var b uow.Beginner
 	switch driver {
 	case "pq":
-		b = limited(open(t, "postgres", proxied(servicetest.PostgresDSN(t))))
+		b = limited(open(t, "postgres", proxied(servicetest.MigratedPostgresDSN(t))))
 	case "pgx":
-		b = limited(open(t, "pgx", proxied(servicetest.PostgresDSN(t))))
+		b = limited(open(t, "pgx", proxied(servicetest.MigratedPostgresDSN(t))))
 	case "pgbouncer":
 		direct, through := servicetest.PrivatePgBouncerDSN(t)
 		b = limited(open(t, "postgres", proxied(through)+"&binary_parameters=yes"), uow.Unprepared())
 		s.admin = open(t, "postgres", direct)
 	case "pgxpool":
-		cfg, err := pgxpool.ParseConfig(proxied(servicetest.PostgresDSN(t)))
+		cfg, err := pgxpool.ParseConfig(proxied(servicetest.MigratedPostgresDSN(t)))
 		require.NoError(t, err)
 		cfg.MaxConns = int32(poolSize)
 		s.native, err = pgxpool.NewWithConfig(t.Context(), cfg)
@@ -93,7 +93,9 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		b = limited(openMySQL(t, strings.Replace(dsn, cfg.Addr, s.proxy.address, 1)))
 	}
 	t.Cleanup(s.proxy.close) // before the pool, which waits for its connections
-	require.NoError(t, migrate.Up(t.Context(), s.admin, d))
+	if driver == "pgbouncer" || driver == "mysql" { // the others are copies of a migrated database
+		require.NoError(t, migrate.Up(t.Context(), s.admin, d))
+	}
 	s.work = uow.New(b, d)
 	s.inbox, s.producer = inboxstore.New(s.work), inboxstore.New(uow.New(uow.SQL(s.admin), d).WithoutNotifications())
 	return s

@@ -48,6 +48,7 @@ func restoreDump(t *testing.T, release string) *sql.DB {
 	db, err := mysqluow.Open(dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	db.SetMaxIdleConns(16) // the default closes most connections after each transaction
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	return db
 }

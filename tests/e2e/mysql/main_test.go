@@ -76,6 +76,7 @@ func (w way) open(t testing.TB, bound string) *uow.UnitOfWork {
 func (w way) connect(t testing.TB, dsn, bound string, setUp func(testing.TB, *sql.DB)) *uow.UnitOfWork {
 	db, err := mysqluow.Open(dsn + "?innodb_lock_wait_timeout=" + bound + w.set)
 	require.NoError(t, err)
+	db.SetMaxIdleConns(20) // the default closes most connections after each transaction
 	if w.features.SingleConnection {
 		db.SetMaxOpenConns(1)
 	}

@@ -29,6 +29,7 @@ func openPool(t *testing.T, dsn string, connections int) *sql.DB {
 	db, err := mysqluow.Open(dsn)
 	require.NoError(t, err)
 	db.SetMaxOpenConns(connections)
+	db.SetMaxIdleConns(connections)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	return db
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -25,7 +24,7 @@ import (
 // to the oldest open transaction, forwards nothing until that one ends.
 func TestC8_BesideWatermillsForwarder(t *testing.T) {
 	testutil.NeedsPostgres(t, 13, "watermill-sql")
-	db := fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	db := fixture.NewPostgres(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := make(chan error, 2)
 

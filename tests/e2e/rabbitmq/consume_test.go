@@ -33,7 +33,7 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+			url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 			channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 			require.NoError(t, err)
@@ -76,7 +76,7 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 func TestA20_A4_RollingRestart(t *testing.T) {
 	t.Parallel()
 	const messages, restarts = 600, 6
-	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
@@ -118,7 +118,7 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 // that makes its handler fail for ever ends in the dead-letter queue, whole, and the others are
 // handled. What the broker counts is its own deliveries.
 func TestQuorumQueueWithDeliveryLimit(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 	dead := queue + "_dead"
 	_, err := channel.QueueDeclare(dead, true, false, false, false, amqp.Table{"x-queue-type": "quorum"})

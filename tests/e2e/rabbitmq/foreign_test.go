@@ -20,7 +20,7 @@ import (
 // A1, D6: a message of a foreign producer, with headers of every type and no Watermill header, and one
 // that has been through a dead-letter exchange twice, are each handled once under their own id.
 func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 	waiting := queue + "_waiting"
 	// What is rejected in the queue waits in the other one until it expires, and comes back.
@@ -91,7 +91,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 // A11, D6: a message of a foreign producer whose handler fails reaches the dead-letter topic, with whatever
 // headers and properties it came, and stays there.
 func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 	dead := queue + "_dead"
 	for _, name := range []string{queue, dead} {
@@ -124,7 +124,7 @@ func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 
 // B6: a failed message goes to the dead-letter exchange where Watermill's own subscriber is configured so, and does not wait in the inbox.
 func TestB6_DeadLetterExchangeOfWatermillsSubscriber(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 	dead := queue + "_dead"
 	_, err := channel.QueueDeclare(dead, true, false, false, false, nil)

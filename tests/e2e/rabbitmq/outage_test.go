@@ -95,7 +95,7 @@ type outageOf struct {
 }
 
 func (o *outageOf) run(t *testing.T, rate int, outage time.Duration) {
-	o.db = fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	o.db = fixture.NewPostgres(t)
 	work := uow.New(uow.SQLX(o.db), dialect.Postgres)
 	store := inboxstore.New(work)
 	subscriber, send := o.open(t, store)

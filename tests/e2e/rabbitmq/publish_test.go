@@ -33,7 +33,7 @@ func appendTo(t *testing.T, store *outboxstore.Store, topic, id string, size int
 // C5, C6: what the broker will never take is dead after its rejections, with the reason; everything else
 // goes through beside it.
 func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
@@ -78,7 +78,7 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	// RabbitMQ 3 reads the limit from the application environment, and RabbitMQ 4 from a persistent term.
 	out, err := server.Ctl(t.Context(), "eval", "application:set_env(rabbit, max_message_size, 1000), persistent_term:put(max_message_size, 1000).")
 	require.NoError(t, err, out)
-	db := fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	db := fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, server.URL), fixture.QueueName()
 	_, err = channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
@@ -97,7 +97,7 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
 	for _, stream := range []string{"upstream", "downstream"} {
 		t.Run(stream, func(t *testing.T) {
-			url, db := servicetest.AMQPURL(t), fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+			url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 			proxy, through := servicetest.NewURLProxy(t, url)
 			channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)

@@ -23,7 +23,7 @@ import (
 func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 	t.Parallel()
 	server := servicetest.PrivateRabbitMQ(t)
-	db := fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	db := fixture.NewPostgres(t)
 	queue, store := fixture.QueueName(), fixture.NewOutbox(db)
 	subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: queueConfigOf(server.URL), InFlight: 16})
 	require.NoError(t, subscriber.SubscribeInitialize(queue))

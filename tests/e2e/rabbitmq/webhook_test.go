@@ -20,7 +20,7 @@ import (
 // first, and the broker's queue is empty in the end.
 func TestA4_B4_WebhookAndRabbitMQUnderOneID(t *testing.T) {
 	url, queue := servicetest.AMQPURL(t), fixture.QueueName()
-	db := fixture.OpenPostgres(t, servicetest.PostgresDSN(t))
+	db := fixture.NewPostgres(t)
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres))
 	server := httptest.NewServer(fixture.NewWebhook(t, store))
 	defer server.Close()

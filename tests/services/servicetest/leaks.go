@@ -1,17 +1,18 @@
 package servicetest
 
 import (
+	"errors"
 	"fmt"
 	"os"
-	"testing"
 
 	"go.uber.org/goleak"
 )
 
-// VerifyTestMain runs a package's tests, stops the server of [SharedRabbitMQ], and fails if a goroutine is left.
+// VerifyTestMain runs a package's tests, removes the server and the template that they share, and fails if a goroutine is left.
 // Those of a [Proxy] do not count: toxiproxy reads on from a client whose server is gone, and what it has read then waits
 // for ever to be taken.
-func VerifyTestMain(m *testing.M) {
+func VerifyTestMain(m goleak.TestingM) {
+	migrated.allowed = true
 	goleak.VerifyTestMain(sharing{m},
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
@@ -20,15 +21,16 @@ func VerifyTestMain(m *testing.M) {
 	)
 }
 
-// sharing is a package's tests, and the end of [SharedRabbitMQ].
-type sharing struct{ *testing.M }
+// sharing runs a package's tests, and then removes the server of [SharedRabbitMQ] and the template of [MigratedPostgresDSN].
+type sharing struct{ tests goleak.TestingM }
 
 func (s sharing) Run() int {
-	code := s.M.Run()
-	if shared.running == nil {
-		return code
+	code := s.tests.Run()
+	err := migrated.drop()
+	if shared.running != nil {
+		err = errors.Join(err, shared.running.Stop())
 	}
-	if err := shared.running.Stop(); err != nil {
+	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, err)
 		return max(code, 1)
 	}

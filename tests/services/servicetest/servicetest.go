@@ -6,34 +6,23 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"errors"
-	"fmt"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
 	"testing"
 
-	_ "github.com/lib/pq" // the driver by which a database is made and dropped
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
-// PostgresDSN makes an empty database for this test alone and returns its connection string. The database is dropped
-// when the test ends, with whatever is still connected to it.
-func PostgresDSN(t testing.TB) string {
-	t.Helper()
-	superuser := address(t, services.PostgresVariable)
-	return withDatabase(superuser, newDatabase(t, superuser))
-}
-
 // PgBouncerDSN makes an empty database as PostgresDSN does, and returns connection strings that lead to it directly, and
 // through a PgBouncer in transaction mode, where each transaction may get another connection.
 func PgBouncerDSN(t testing.TB) (direct, through string) {
 	t.Helper()
 	superuser, pooler := address(t, services.PostgresVariable), address(t, services.PgBouncerVariable)
-	name := newDatabase(t, superuser)
+	name := newDatabase(t, superuser, emptyTemplate)
 	return withDatabase(superuser, name), withDatabase(pooler, name)
 }
 
@@ -42,7 +31,7 @@ func PgBouncerDSN(t testing.TB) (direct, through string) {
 func PrivatePgBouncerDSN(t testing.TB) (direct, through string) {
 	t.Helper()
 	superuser, pooler := address(t, services.PostgresVariable), private(t, "pgbouncer", services.PgBouncerVariable)
-	name := newDatabase(t, superuser)
+	name := newDatabase(t, superuser, emptyTemplate)
 	return withDatabase(superuser, name), withDatabase(pooler.URL, name)
 }
 
@@ -154,35 +143,4 @@ func start(t testing.TB, name, variable string) *services.Running {
 	}
 	require.NoError(t, err)
 	return running
-}
-
-func newDatabase(t testing.TB, superuser string) (name string) {
-	t.Helper()
-	name = "test_" + strings.ToLower(rand.Text()[:16])
-	withAdmin(t, superuser, func(admin *sql.DB) error {
-		_, err := admin.ExecContext(context.Background(), "CREATE DATABASE "+name)
-		return err
-	})
-	t.Cleanup(func() {
-		withAdmin(t, superuser, func(admin *sql.DB) error { return testutil.DropPostgres(admin, name) })
-	})
-	return name
-}
-
-// withAdmin closes its pool immediately, so that a test holds no extra connection.
-func withAdmin(t testing.TB, dsn string, fn func(*sql.DB) error) {
-	t.Helper()
-	admin, err := sql.Open("postgres", dsn)
-	require.NoError(t, err)
-	require.NoError(t, errors.Join(fn(admin), admin.Close()))
-}
-
-// withDatabase points a connection string, in either of the two forms of libpq, at another database.
-func withDatabase(dsn, name string) string {
-	address, err := url.Parse(dsn)
-	if err != nil || address.Scheme == "" {
-		return fmt.Sprintf("%s dbname=%s", dsn, name)
-	}
-	address.Path = "/" + name
-	return address.String()
 }

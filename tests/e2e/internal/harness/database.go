@@ -55,6 +55,11 @@ func Wrap(t testing.TB, engine, dsn string, db *sql.DB) *Database {
 // Migrate applies all migrations, and then runs the statements.
 func (d *Database) Migrate(t testing.TB, statements ...string) {
 	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
+	d.setUp(t, statements)
+}
+
+// setUp runs the statements on a migrated database, and lists its Tables.
+func (d *Database) setUp(t testing.TB, statements []string) {
 	for _, statement := range statements {
 		_, err := d.Exec(statement)
 		require.NoError(t, err)

@@ -13,10 +13,10 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib" // registers the driver
 	_ "github.com/lib/pq"              // registers the driver
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	_ "modernc.org/sqlite" // registers the driver
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
@@ -54,6 +54,11 @@ func (p *Pool) Open(t testing.TB, engine, dsn string) *Database {
 // Fresh returns a new migrated database, and drops it when t ends. It costs far more than [Pool.Borrow]. Use it for
 // a test that leaves a changed schema or session, reads the server's statistics, or runs in a synctest bubble.
 func (p *Pool) Fresh(t testing.TB, engine string) *Database {
+	if engine == "postgres" {
+		d := p.Open(t, engine, servicetest.MigratedPostgresDSN(t))
+		d.setUp(t, p.Setup)
+		return d
+	}
 	d := p.Open(t, engine, NewDSN(t, engine))
 	d.Migrate(t, p.Setup...)
 	return d
@@ -89,14 +94,7 @@ func (p *Pool) newOwner(t testing.TB) *owner {
 }
 
 // Main runs the tests, drops the borrowed databases, and fails if a goroutine has leaked.
-// It ignores the same goroutines as servicetest.VerifyTestMain.
-func (p *Pool) Main(m *testing.M) {
-	goleak.VerifyTestMain(dropping{m, p},
-		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
-		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
-		goleak.IgnoreAnyFunction("github.com/jackc/pgx/v5/pgxpool.(*Pool).triggerHealthCheck.func1"),
-	)
-}
+func (p *Pool) Main(m *testing.M) { servicetest.VerifyTestMain(dropping{m, p}) }
 
 // dropping runs a package's tests, and then drops the databases of its pool.
 type dropping struct {
