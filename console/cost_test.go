@@ -83,7 +83,7 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 		now, later, none string
 	}{
 		{dialect.SQLite, "sqlite", sqliteFile, "unixepoch() * 1000000", "(unixepoch() + 86400) * 1000000", "x''"},
-		{dialect.Postgres, "postgres", servicetest.PostgresDSN, "now()", "now() + interval '1 day'", "''"},
+		{dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN, "now()", "now() + interval '1 day'", "''"},
 	} {
 		t.Run(on.driver, func(t *testing.T) {
 			dsn := on.dsn(t)

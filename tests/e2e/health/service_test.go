@@ -92,7 +92,7 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
 		b = limited(openMySQL(t, strings.Replace(dsn, cfg.Addr, s.proxy.address, 1)))
 	}
-	t.Cleanup(s.proxy.close) // before the pool, which waits for its connections
+	t.Cleanup(s.proxy.close)                        // before the pool, which waits for its connections
 	if driver == "pgbouncer" || driver == "mysql" { // the others are copies of a migrated database
 		require.NoError(t, migrate.Up(t.Context(), s.admin, d))
 	}
