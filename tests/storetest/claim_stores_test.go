@@ -15,11 +15,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-var claimDatabases = []database{{driver: "sqlite", dialect: dialect.SQLite}, {driver: "pgx", dialect: dialect.Postgres}}
+var claimDatabases = []database{
+	{name: "sqlite", driver: "sqlite", dialect: dialect.SQLite},
+	{name: "postgres", driver: "pgx", dialect: dialect.Postgres},
+}
 
 func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 	for _, d := range claimDatabases {
-		t.Run(d.driver, func(t *testing.T) {
+		t.Run(d.name, func(t *testing.T) {
 			work := d.prepare(t)(t)
 			claimtest.Bytes(t, outboxstore.New(work))
 			claimtest.Bytes(t, claimtest.Inbox(work, "billing"))
@@ -30,7 +33,7 @@ func TestC3_ClaimIsLimitedByBytes(t *testing.T) {
 
 func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
 	for _, d := range claimDatabases {
-		t.Run(d.driver, func(t *testing.T) {
+		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			work := d.prepare(t)(t)
 			claimtest.ScheduledKeys(t, outboxstore.New(work))
@@ -41,7 +44,7 @@ func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
 
 func TestC3_FirstOrderingKeyIsClaimedInOrder(t *testing.T) {
 	for _, d := range claimDatabases {
-		t.Run(d.driver, func(t *testing.T) { claimtest.FirstKey(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
+		t.Run(d.name, func(t *testing.T) { claimtest.FirstKey(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
 	}
 }
 
@@ -75,6 +78,6 @@ func TestC3_LockedRowDoesNotHoldBackOthers(t *testing.T) {
 
 func TestClaimIsFilteredByTopic(t *testing.T) {
 	for _, d := range claimDatabases {
-		t.Run(d.driver, func(t *testing.T) { claimtest.Topic(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
+		t.Run(d.name, func(t *testing.T) { claimtest.Topic(t, claimtest.Inbox(d.prepare(t)(t), "billing")) })
 	}
 }

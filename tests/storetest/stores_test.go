@@ -132,9 +132,9 @@ func modes() (ways []database) {
 	return ways
 }
 
-// prepareSuite is prepare for a conformance suite. make test runs the suites on SQLite and lib/pq.
+// prepareSuite is prepare for a conformance suite. With -short, the suites run once each on SQLite, lib/pq and native pgx.
 func (d database) prepareSuite(t testing.TB) func(t testing.TB) *uow.UnitOfWork {
-	if !slices.Contains([]string{"sqlite", "pq other names"}, d.name) {
+	if !slices.Contains([]string{"sqlite", "pq other names", "pgx native", "pgx native serializable"}, d.name) {
 		testutil.Extended(t)
 	}
 	return d.prepare(t)

@@ -35,10 +35,11 @@ type testFile struct {
 	source    []byte
 }
 
-// build describes how a package is compiled.
+// build describes how a package is compiled, and which of its tests run.
 type build struct {
 	oldest bool // without the workspace
 	noRace bool
+	run    string // pattern of the tests; default: all
 }
 
 // list finds the tier's packages that have tests. It walks the tree because
@@ -82,7 +83,11 @@ func (p plan) list(root string) (packages, error) {
 		}
 		found.paths = append(found.paths, importPath)
 		noRace := slices.Contains(p.noRace, dir)
-		found.builds[importPath] = build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace}
+		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace}
+		if p.tests[dir] != nil {
+			b.run = matchAny(p.tests)
+		}
+		found.builds[importPath] = b
 	}
 	return found, err
 }
@@ -99,7 +104,11 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 	for _, importPath := range paths {
 		b := p.builds[importPath]
 		if commands[b] == nil {
-			cmd := exec.Command("go", append([]string{"test", "-json"}, flags...)...)
+			cmd := exec.Command("go", "test", "-json")
+			if b.run != "" {
+				cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
+			}
+			cmd.Args = append(cmd.Args, flags...)
 			if b.noRace { // without the flags in the Makefile's RACE, the build shares its cache with make test
 				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool {
 					return arg == "-race" || arg == "-trimpath" || strings.HasPrefix(arg, "-gcflags=")

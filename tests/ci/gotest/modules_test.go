@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -46,7 +47,8 @@ func TestEveryPackageIsInATier(t *testing.T) {
 	list.Env = append(os.Environ(), "GOWORK=")
 	out, err := list.Output()
 	require.NoError(t, err)
-	assert.ElementsMatch(t, strings.Fields(string(out)), pathsOf(t, coreInCI, extended, preRelease), "each package runs exactly once")
+	assert.ElementsMatch(t, strings.Fields(string(out)), pathsOf(t, coreInCI, extended, plan{only: releaseOnly}), ".ci/run runs no package twice")
+	assert.Subset(t, pathsOf(t, preRelease), pathsOf(t, plan{only: releaseOnly}))
 }
 
 func pathsOf(t *testing.T, plans ...plan) (paths []string) {
@@ -60,9 +62,31 @@ func pathsOf(t *testing.T, plans ...plan) (paths []string) {
 
 func TestPlansListExistingPackages(t *testing.T) {
 	all := pathsOf(t, plan{})
-	for _, dir := range slices.Concat(coreOnly, extendedOnly, releaseOnly, noRace, slowFirst, neverRerun) {
+	for _, dir := range slices.Concat(coreOnly, extendedOnly, releaseOnly, noRace, raceBeforeRelease, slowFirst, neverRerun) {
 		assert.Contains(t, all, library+"/"+dir)
 	}
+}
+
+func TestReleaseTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
+	found, err := preRelease.list("../../..")
+	require.NoError(t, err)
+	pattern := regexp.MustCompile(matchAny(releaseTests))
+	declared := map[string][]string{}
+	for _, file := range found.files {
+		for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
+			if pattern.Match(match[1]) {
+				declared[file.dir] = append(declared[file.dir], string(match[1]))
+			}
+		}
+	}
+	assert.Len(t, declared, len(releaseTests), "a test of another package has the same name, and would never run")
+	for dir, names := range releaseTests {
+		assert.ElementsMatch(t, names, declared[dir])
+		path := library + "/" + dir
+		require.Contains(t, found.paths, path)
+		assert.Equal(t, []string{"-run=" + pattern.String(), path}, found.commands(nil, []string{path})[found.builds[path]].Args[3:])
+	}
+	assert.Contains(t, extended.flags, "-skip="+pattern.String())
 }
 
 func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
@@ -77,12 +101,12 @@ func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 	commands := func(p plan) (described []string) {
 		found, err := p.list("../../..")
 		require.NoError(t, err)
-		for _, cmd := range found.commands(p.flags, []string{library + "/uow", library + "/uow/entuow", library + "/router"}) {
+		for _, cmd := range found.commands(nil, []string{library + "/uow", library + "/uow/entuow", library + "/router"}) {
 			described = append(described, cmd.Env[len(cmd.Env)-1]+" "+strings.ReplaceAll(strings.Join(cmd.Args, " "), library, "."))
 		}
 		return described
 	}
-	assert.Equal(t, []string{"GOWORK= go test -json -short ./uow ./uow/entuow ./router"}, commands(core))
+	assert.Equal(t, []string{"GOWORK= go test -json ./uow ./uow/entuow ./router"}, commands(core))
 	assert.ElementsMatch(t, []string{"GOWORK=off go test -json ./uow ./router", "GOWORK= go test -json ./uow/entuow"}, commands(extended))
 }
 
