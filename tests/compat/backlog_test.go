@@ -55,6 +55,8 @@ func openEmpty(t *testing.T, driver string) *sql.DB {
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	db.SetMaxIdleConns(16) // the default closes most connections after each transaction
+	// Each new connection prepares the statements again.
+	db.SetMaxOpenConns(8)
+	db.SetMaxIdleConns(8)
 	return db
 }

@@ -33,9 +33,7 @@ type joinedSite struct {
 }
 
 func newJoinedSite(t *testing.T, deadline time.Duration) *joinedSite {
-	testutil.NeedsPostgres(t, 13, "watermill-sql")
-	db, _ := fixture.OpenPostgresDSN(t)
-	return &joinedSite{db: db, log: testlog.New(), deadline: deadline}
+	return &joinedSite{db: fixture.NewForWatermillSQL(t), log: testlog.New(), deadline: deadline}
 }
 
 func (s *joinedSite) subscriber(t *testing.T) message.Subscriber {

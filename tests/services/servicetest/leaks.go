@@ -6,13 +6,18 @@ import (
 	"os"
 
 	"go.uber.org/goleak"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
-// VerifyTestMain runs a package's tests, removes the server and the template that they share, and fails if a goroutine is left.
+// verifying is set by [VerifyTestMain], which removes everything that a package's tests share.
+var verifying bool
+
+// VerifyTestMain runs a package's tests, removes the servers and the template that they share, and fails if a goroutine is left.
 // Those of a [Proxy] do not count: toxiproxy reads on from a client whose server is gone, and what it has read then waits
 // for ever to be taken.
 func VerifyTestMain(m goleak.TestingM) {
-	migrated.allowed = true
+	verifying = true
 	goleak.VerifyTestMain(sharing{m},
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
@@ -21,14 +26,16 @@ func VerifyTestMain(m goleak.TestingM) {
 	)
 }
 
-// sharing runs a package's tests, and then removes the server of [SharedRabbitMQ] and the template of [MigratedPostgresDSN].
+// sharing runs a package's tests, and then removes their shared servers and template.
 type sharing struct{ tests goleak.TestingM }
 
 func (s sharing) Run() int {
 	code := s.tests.Run()
 	err := migrated.drop()
-	if shared.running != nil {
-		err = errors.Join(err, shared.running.Stop())
+	for _, running := range []*services.Running{shared.running, isolated.running} {
+		if running != nil {
+			err = errors.Join(err, running.Stop())
+		}
 	}
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, err)

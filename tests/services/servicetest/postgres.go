@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -33,9 +34,32 @@ func PostgresDSN(t testing.TB) string {
 func MigratedPostgresDSN(t testing.TB) string {
 	t.Helper()
 	superuser := address(t, services.PostgresVariable)
-	name, err := migrated.template(superuser)
-	require.NoError(t, err)
-	return withDatabase(superuser, newDatabase(t, superuser, name))
+	return migrated.copy(t, superuser)
+}
+
+// IsolatedPostgresDSN is like [MigratedPostgresDSN], but uses a server that only this package's tests share. Use it for
+// watermill-sql, which delivers no message until every older transaction on the whole server has ended.
+// If the run uses an external server, so does this function.
+func IsolatedPostgresDSN(t testing.TB) string {
+	t.Helper()
+	address(t, services.PostgresVariable)
+	// The variable is unset if the servers were not started by package services.
+	if external, ours := os.LookupEnv(services.ExternalVariable); !verifying || !ours || strings.Contains(external, "postgres") {
+		return MigratedPostgresDSN(t)
+	}
+	isolated.once.Do(func() {
+		isolated.running, isolated.err = services.Start(context.Background(), services.Options{Only: []string{"postgres"}, Private: true})
+	})
+	require.NoError(t, isolated.err)
+	return isolated.migrated.copy(t, isolated.running.Server("postgres").URL)
+}
+
+// isolated is the server of [IsolatedPostgresDSN].
+var isolated struct {
+	once     sync.Once
+	running  *services.Running
+	err      error
+	migrated templateDatabase
 }
 
 const emptyTemplate = "template1"
@@ -45,18 +69,23 @@ var migrated templateDatabase
 
 type templateDatabase struct {
 	mu              sync.Mutex
-	allowed         bool // VerifyTestMain is running, and will call drop
 	superuser, name string
 	err             error // of the migration
+}
+
+// copy returns the connection string of a new copy, which is dropped when t ends.
+func (d *templateDatabase) copy(t testing.TB, superuser string) string {
+	t.Helper()
+	require.True(t, verifying, "a package that copies a migrated database needs a TestMain that calls servicetest.VerifyTestMain")
+	name, err := d.template(superuser)
+	require.NoError(t, err)
+	return withDatabase(superuser, newDatabase(t, superuser, name))
 }
 
 // template returns the name of the template, which the first call creates.
 func (d *templateDatabase) template(superuser string) (string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.allowed {
-		return "", errors.New("MigratedPostgresDSN needs a TestMain that calls servicetest.VerifyTestMain")
-	}
 	if d.name == "" {
 		name, err := createDatabase(superuser, emptyTemplate)
 		if err != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
@@ -42,6 +44,18 @@ func TestDatabaseIsDroppedUnderOpenConnections(t *testing.T) {
 		require.NoError(t, held.Ping())
 	})
 	require.Error(t, held.Ping())
+}
+
+func TestMigratedCopiesAreIndependent(t *testing.T) {
+	first := open(t, servicetest.MigratedPostgresDSN(t))
+	_, err := first.Exec("DROP TABLE inbox_messages")
+	require.NoError(t, err)
+	second := open(t, servicetest.MigratedPostgresDSN(t))
+	_, err = second.Exec("SELECT FROM inbox_messages")
+	require.NoError(t, err)
+	missing, err := migrate.MissingIndexes(t.Context(), second, dialect.Postgres)
+	require.NoError(t, err)
+	assert.Empty(t, missing)
 }
 
 func TestAMQPURLAnswers(t *testing.T) {
