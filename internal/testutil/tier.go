@@ -6,10 +6,10 @@ import "testing"
 // default, it treats any other skipped test as a failure.
 
 // Deferred is the skip message of [Extended].
-const Deferred = "runs in make test-extended"
+const Deferred = "runs in a later tier"
 
-// Extended marks a test that runs only in "make test-extended". It skips the test if the -short
-// flag is set, as it is in "make test".
+// Extended marks a test that "make test" leaves to a later tier. It skips the test if the -short
+// flag is set.
 func Extended(t testing.TB) {
 	t.Helper()
 	if testing.Short() {

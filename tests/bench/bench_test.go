@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 func TestEveryCaseRuns(t *testing.T) {
 	s := servers{os.Getenv(services.PostgresVariable), os.Getenv(services.AMQPVariable), os.Getenv(services.MySQLVariable)}
 	if s.postgres == "" || s.rabbitmq == "" || s.mariadb == "" {
-		t.Skip("no servers: run `make test-extended`, which starts them")
+		t.Skip("no servers: run `make test-release`, which starts them")
 	}
 	for _, b := range cases(false) {
 		t.Run(b.name, func(t *testing.T) {

@@ -208,7 +208,7 @@ func (s site) awaitOffset(t *testing.T, n int, log *testlog.Logger) {
 		var acked int
 		err := s.admin.Get(&acked, `SELECT coalesce(max(offset_acked), 0) FROM watermill_offsets_`+s.topic)
 		return err == nil && acked == n
-	}, 4*wait, 5*time.Millisecond, "%s", log)
+	}, 4*wait, 25*time.Millisecond, "%s", log)
 }
 
 // requireOnce checks that the first n messages have had one effect each, and others none.

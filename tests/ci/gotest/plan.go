@@ -20,9 +20,11 @@ type plan struct {
 var (
 	// coreOnly lists the packages that do not need the race detector, and in which -short leaves out no test.
 	coreOnly = []string{"examples/checkout", "examples/console", "examples/cqrs", "examples/kafka", "examples/orm", "tests/docs", "tests/e2e/faults"}
-	// extendedOnly lists the packages that test costs, compatibility, the models, MariaDB and Kafka.
+	// extendedOnly lists the packages that test costs, compatibility, the models, MariaDB and Kafka,
+	// and those that repeat a feature with another version of watermill-sql or in the demo.
 	extendedOnly = []string{
 		"tests/compat", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/kafka", "tests/e2e/lifecycle", "tests/e2e/mysql", "tests/e2e/patterns",
+		"uow/wmsqlv4", "examples/orders",
 	}
 	releaseOnly = []string{"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release"}
 	// releaseTests lists the tests that restart or reconfigure servers of their own, as the fault runner does.
@@ -74,11 +76,10 @@ func matchAny(tests map[string][]string) string {
 
 // slowFirst lists the packages that start first, so that no core is idle at the end.
 var slowFirst = []string{
-	"tests/storetest", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "console",
-	"tests/e2e/inbox", "tests/e2e/outbox", "tests/e2e/postgres", "tests/e2e/rabbitmq", "tests/e2e/cli",
-	"tests/compat", "outboxstore", "router", "tests/e2e/control", "tests/e2e/retries", "tests/e2e/lifecycle", "uow/wmsqlv4", "tests/e2e/invisible",
-	"tests/e2e/faults", "tests/docs", "tests/e2e/health", "tests/e2e/cost", "tests/e2e/kafka", "migrate", "cmd/watermill-inbox", "examples/orders",
-	"uow/pgxuow", "tests/e2e/wakeup", "middleware",
+	"tests/storetest", "router", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "tests/e2e/retries",
+	"tests/e2e/control", "tests/e2e/inbox", "tests/e2e/lifecycle", "tests/e2e/outbox", "console", "tests/e2e/cost", "tests/e2e/health", "uow/wmsqlv4",
+	"tests/e2e/postgres", "tests/e2e/rabbitmq", "tests/e2e/kafka", "tests/e2e/faults", "tests/e2e/cli", "tests/compat", "outboxstore", "tests/e2e/invisible",
+	"tests/docs", "migrate", "cmd/watermill-inbox", "examples/orders", "uow/pgxuow", "tests/e2e/wakeup", "middleware",
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.

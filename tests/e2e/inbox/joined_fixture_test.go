@@ -66,7 +66,7 @@ func (s *joinedSite) awaitOffset(t *testing.T, n int) {
 		var acked int
 		err := s.db.Get(&acked, `SELECT coalesce(max(offset_acked), 0) FROM watermill_offsets_orders`)
 		return err == nil && acked == n
-	}, 4*fixture.Timeout, 5*time.Millisecond, "%s", s.log)
+	}, 4*fixture.Timeout, 25*time.Millisecond, "%s", s.log)
 }
 
 // run runs a router with a handler that joins until the test ends.

@@ -25,6 +25,9 @@ func address(t testing.TB, variable string) string {
 		testutil.Extended(t)
 		target = "test-extended"
 	}
+	if variable == services.RedisVariable {
+		target = "test-release"
+	}
 	if variable == services.MotoVariable {
 		target = "test-matrix"
 	}
