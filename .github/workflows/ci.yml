@@ -3,12 +3,13 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_dispatch:
 permissions:
   contents: read
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 45 # allows for empty caches; the budgets in CONTRIBUTING.md apply to warm ones
     strategy:
       fail-fast: false
       matrix:
@@ -28,3 +29,13 @@ jobs:
       - run: .ci/run
       - run: make vuln
         if: ${{ !cancelled() }}
+  release-tier:
+    if: github.event_name != 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.work
+      - run: make test-release
