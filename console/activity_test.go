@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 )
 
 func init() { activity.StopTimeout = 20 * time.Second }
@@ -94,7 +94,7 @@ func BenchmarkActivity(b *testing.B) {
 		dsn          func(testing.TB) string
 	}{
 		{dialect.SQLite, "sqlite", "(%d - t.i * %d) * 1000000", sqliteFile},
-		{dialect.Postgres, "postgres", "to_timestamp(%d - t.i * %d)", func(t testing.TB) string { return servicetest.MigratedPostgresDSN(t) }},
+		{dialect.Postgres, "postgres", "to_timestamp(%d - t.i * %d)", func(t testing.TB) string { return premigrated.PostgresDSN(t) }},
 	} {
 		b.Run(db.driver, func(b *testing.B) {
 			s := openBench(b, db.dialect, db.driver, db.dsn(b))

@@ -21,7 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -83,7 +83,7 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 		now, later, none string
 	}{
 		{dialect.SQLite, "sqlite", sqliteFile, "unixepoch() * 1000000", "(unixepoch() + 86400) * 1000000", "x''"},
-		{dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN, "now()", "now() + interval '1 day'", "''"},
+		{dialect.Postgres, "postgres", premigrated.PostgresDSN, "now()", "now() + interval '1 day'", "''"},
 	} {
 		t.Run(on.driver, func(t *testing.T) {
 			dsn := on.dsn(t)
@@ -153,7 +153,7 @@ func TestE9_ClosedPageCostsNothing(t *testing.T) {
 
 // E9: a failed query aborts a transaction that a page's queries share. The page still shows the other results.
 func TestE9_SharedTransactionSurvivesAFailedQuery(t *testing.T) {
-	b := openBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t))
+	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	b.db.SetMaxOpenConns(1)
 	b.stage(t, "orders", "sent")
 	_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'forwarded', finished_at = now();
@@ -194,7 +194,7 @@ func (c interleavedConn) Query(ctx context.Context, query string, args ...any) (
 // E9: a message that is added during a shared transaction must not look scheduled.
 func TestE9_SharedTransactionShowsNoNewMessageAsScheduled(t *testing.T) {
 	t.Parallel()
-	b := openBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t))
+	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	work := uow.New(interleaved{uow.SQL(b.db), func(error) { b.stage(t, "orders", "new-"+rand.Text()) }}, dialect.Postgres)
 	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
 	b.mount(t)
@@ -206,7 +206,7 @@ func TestE9_SharedTransactionShowsNoNewMessageAsScheduled(t *testing.T) {
 // E9: a query that fails the page is not repeated. It may have run until the server's statement_timeout.
 func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
 	t.Parallel()
-	b := openBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t))
+	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	b.die(t, "billing", "dead", "no rate")
 	_, err := b.db.Exec(`CREATE FUNCTION time_out() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN RAISE query_canceled; END';
 		ALTER TABLE outbox_messages RENAME TO renamed;
@@ -234,7 +234,7 @@ func TestE9_SharedTransactionSurvivesItsTimeout(t *testing.T) {
 }
 
 func survivesSharedError(t *testing.T, sqlState string) {
-	b := openBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t))
+	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	b.stage(t, "orders", "pending")
 	// Queries on the outbox fail until the table ending is emptied.
 	_, err := b.db.Exec(`CREATE FUNCTION end_shared() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN

@@ -28,6 +28,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -53,7 +54,7 @@ func onEach(t *testing.T, test func(*testing.T, *bench)) {
 		test(t, newBench(t, dialect.SQLite, "sqlite", sqliteFile(t)))
 	})
 	t.Run("postgres", func(t *testing.T) {
-		test(t, newBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t)))
+		test(t, newBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t)))
 	})
 }
 

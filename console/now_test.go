@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 )
 
 // E1: a consumer all of whose messages fail is the first that an operator looks for.
@@ -76,7 +76,7 @@ func TestE1_DatabaseIsBlamedForItsOwnFaultsOnly(t *testing.T) {
 		require.Less(t, status, 500, b.log)
 	})
 	t.Run("timeout", func(t *testing.T) {
-		b := newBench(t, dialect.Postgres, "postgres", servicetest.MigratedPostgresDSN(t))
+		b := newBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 		b.cfg.Timeout = time.Second
 		b.serve(t)
 		tx, err := b.db.BeginTx(t.Context(), nil)

@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -112,7 +113,7 @@ type site struct {
 
 func newSite(t *testing.T) site {
 	testutil.NeedsPostgres(t, 13, "watermill-sql")
-	dsn := servicetest.IsolatedPostgresDSN(t)
+	dsn := premigrated.IsolatedPostgresDSN(t)
 	admin, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, admin.Close()) })

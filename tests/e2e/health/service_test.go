@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
@@ -70,15 +71,15 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 	var b uow.Beginner
 	switch driver {
 	case "pq":
-		b = limited(open(t, "postgres", proxied(servicetest.MigratedPostgresDSN(t))))
+		b = limited(open(t, "postgres", proxied(premigrated.PostgresDSN(t))))
 	case "pgx":
-		b = limited(open(t, "pgx", proxied(servicetest.MigratedPostgresDSN(t))))
+		b = limited(open(t, "pgx", proxied(premigrated.PostgresDSN(t))))
 	case "pgbouncer":
 		direct, through := servicetest.PrivatePgBouncerDSN(t)
 		b = limited(open(t, "postgres", proxied(through)+"&binary_parameters=yes"), uow.Unprepared())
 		s.admin = open(t, "postgres", direct)
 	case "pgxpool":
-		cfg, err := pgxpool.ParseConfig(proxied(servicetest.MigratedPostgresDSN(t)))
+		cfg, err := pgxpool.ParseConfig(proxied(premigrated.PostgresDSN(t)))
 		require.NoError(t, err)
 		cfg.MaxConns = int32(poolSize)
 		s.native, err = pgxpool.NewWithConfig(t.Context(), cfg)

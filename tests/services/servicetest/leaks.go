@@ -6,14 +6,12 @@ import (
 	"os"
 
 	"go.uber.org/goleak"
-
-	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
 // verifying is set by [VerifyTestMain], which removes everything that a package's tests share.
 var verifying bool
 
-// VerifyTestMain runs a package's tests, removes the servers and the template that they share, and fails if a goroutine is left.
+// VerifyTestMain runs a package's tests, removes the servers and templates that they share, and fails if a goroutine is left.
 // Those of a [Proxy] do not count: toxiproxy reads on from a client whose server is gone, and what it has read then waits
 // for ever to be taken.
 func VerifyTestMain(m goleak.TestingM) {
@@ -26,16 +24,14 @@ func VerifyTestMain(m goleak.TestingM) {
 	)
 }
 
-// sharing runs a package's tests, and then removes their shared servers and template.
+// sharing runs a package's tests, and then removes their shared servers and templates.
 type sharing struct{ tests goleak.TestingM }
 
 func (s sharing) Run() int {
 	code := s.tests.Run()
-	err := migrated.drop()
-	for _, running := range []*services.Running{shared.running, isolated.running} {
-		if running != nil {
-			err = errors.Join(err, running.Stop())
-		}
+	err := templates.close()
+	if shared.running != nil {
+		err = errors.Join(err, shared.running.Stop())
 	}
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, err)

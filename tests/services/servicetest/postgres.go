@@ -7,17 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"strings"
-	"sync"
 	"testing"
 
 	_ "github.com/lib/pq" // the driver by which a database is made and dropped
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
@@ -29,82 +25,7 @@ func PostgresDSN(t testing.TB) string {
 	return withDatabase(superuser, newDatabase(t, superuser, emptyTemplate))
 }
 
-// MigratedPostgresDSN is like [PostgresDSN], but the database has the library's tables under their default names.
-// It is a copy of a template that is migrated once. The package must use [VerifyTestMain], which drops the template.
-func MigratedPostgresDSN(t testing.TB) string {
-	t.Helper()
-	superuser := address(t, services.PostgresVariable)
-	return migrated.copy(t, superuser)
-}
-
-// IsolatedPostgresDSN is like [MigratedPostgresDSN], but uses a server that only this package's tests share. Use it for
-// watermill-sql, which delivers no message until every older transaction on the whole server has ended.
-// If the run uses an external server, so does this function.
-func IsolatedPostgresDSN(t testing.TB) string {
-	t.Helper()
-	address(t, services.PostgresVariable)
-	// The variable is unset if the servers were not started by package services.
-	if external, ours := os.LookupEnv(services.ExternalVariable); !verifying || !ours || strings.Contains(external, "postgres") {
-		return MigratedPostgresDSN(t)
-	}
-	isolated.once.Do(func() {
-		isolated.running, isolated.err = services.Start(context.Background(), services.Options{Only: []string{"postgres"}, Private: true})
-	})
-	require.NoError(t, isolated.err)
-	return isolated.migrated.copy(t, isolated.running.Server("postgres").URL)
-}
-
-// isolated is the server of [IsolatedPostgresDSN].
-var isolated struct {
-	once     sync.Once
-	running  *services.Running
-	err      error
-	migrated templateDatabase
-}
-
 const emptyTemplate = "template1"
-
-// migrated is the template of [MigratedPostgresDSN].
-var migrated templateDatabase
-
-type templateDatabase struct {
-	mu              sync.Mutex
-	superuser, name string
-	err             error // of the migration
-}
-
-// copy returns the connection string of a new copy, which is dropped when t ends.
-func (d *templateDatabase) copy(t testing.TB, superuser string) string {
-	t.Helper()
-	require.True(t, verifying, "a package that copies a migrated database needs a TestMain that calls servicetest.VerifyTestMain")
-	name, err := d.template(superuser)
-	require.NoError(t, err)
-	return withDatabase(superuser, newDatabase(t, superuser, name))
-}
-
-// template returns the name of the template, which the first call creates.
-func (d *templateDatabase) template(superuser string) (string, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.name == "" {
-		name, err := createDatabase(superuser, emptyTemplate)
-		if err != nil {
-			return "", err
-		}
-		d.superuser, d.name = superuser, name
-		d.err = withPool(withDatabase(superuser, name), func(db *sql.DB) error {
-			return migrate.Up(context.Background(), db, dialect.Postgres)
-		})
-	}
-	return d.name, d.err
-}
-
-func (d *templateDatabase) drop() error {
-	if d.name == "" {
-		return nil
-	}
-	return dropDatabase(d.superuser, d.name)
-}
 
 // newDatabase copies a template, and drops the copy when t ends.
 func newDatabase(t testing.TB, superuser, template string) (name string) {

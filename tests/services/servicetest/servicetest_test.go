@@ -11,8 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
@@ -46,16 +44,18 @@ func TestDatabaseIsDroppedUnderOpenConnections(t *testing.T) {
 	require.Error(t, held.Ping())
 }
 
-func TestMigratedCopiesAreIndependent(t *testing.T) {
-	first := open(t, servicetest.MigratedPostgresDSN(t))
-	_, err := first.Exec("DROP TABLE inbox_messages")
-	require.NoError(t, err)
-	second := open(t, servicetest.MigratedPostgresDSN(t))
-	_, err = second.Exec("SELECT FROM inbox_messages")
-	require.NoError(t, err)
-	missing, err := migrate.MissingIndexes(t.Context(), second, dialect.Postgres)
-	require.NoError(t, err)
-	assert.Empty(t, missing)
+func TestTemplateIsPreparedOnceAndCopiesAreIndependent(t *testing.T) {
+	prepared := 0
+	template := servicetest.Template{Prepare: func(db *sql.DB) error {
+		prepared++
+		_, err := db.Exec("CREATE TABLE prepared ()")
+		return err
+	}}
+	for range 2 {
+		_, err := open(t, template.Copy(t)).Exec("DROP TABLE prepared")
+		require.NoError(t, err)
+	}
+	assert.Equal(t, 1, prepared)
 }
 
 func TestAMQPURLAnswers(t *testing.T) {

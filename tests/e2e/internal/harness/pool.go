@@ -16,6 +16,7 @@ import (
 	_ "modernc.org/sqlite" // registers the driver
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
@@ -55,7 +56,7 @@ func (p *Pool) Open(t testing.TB, engine, dsn string) *Database {
 // a test that leaves a changed schema or session, reads the server's statistics, or runs in a synctest bubble.
 func (p *Pool) Fresh(t testing.TB, engine string) *Database {
 	if engine == "postgres" {
-		d := p.Open(t, engine, servicetest.MigratedPostgresDSN(t))
+		d := p.Open(t, engine, premigrated.PostgresDSN(t))
 		d.setUp(t, p.Setup)
 		return d
 	}
