@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
 // The checker of the test above finds what is wrong with programs that are wrong, and names it.
@@ -25,9 +24,6 @@ func TestCheckerCatchesWhatPeopleWriteByHand(t *testing.T) {
 		t.Run(test.variant+", "+test.point+", "+test.kind, func(t *testing.T) {
 			t.Parallel()
 			db := postgresDatabase(t)
-			tables, err := migrate.Print(db.dialect)
-			require.NoError(t, err)
-			db.do(t, tables)
 			require.Contains(t, db.try(t, test.point, test.kind, test.variant), test.violation)
 		})
 	}

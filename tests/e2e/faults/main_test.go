@@ -6,12 +6,12 @@ import (
 	"os"
 	"testing"
 
-	"go.uber.org/goleak"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
 func TestMain(m *testing.M) {
 	if os.Getenv(pointVariable) != "" {
 		os.Exit(pointProcess())
 	}
-	goleak.VerifyTestMain(m)
+	servicetest.VerifyTestMain(m)
 }

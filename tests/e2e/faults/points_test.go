@@ -17,7 +17,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 )
 
 // points are the steps of a message's way: from its delivery to the acknowledgement, and from the
@@ -42,8 +42,6 @@ var meaningless = map[string]bool{"after ack, error": true, "after ack, panic": 
 func TestA3_A5_A8_C5_EveryStepFailsInEveryWay(t *testing.T) {
 	for name, prepare := range map[string]func(*testing.T) pointDatabase{"SQLite": sqliteDatabase, "Postgres": postgresDatabase} {
 		t.Run(name, func(t *testing.T) {
-			tables, err := migrate.Print(prepare(t).dialect)
-			require.NoError(t, err)
 			for _, point := range points {
 				for _, kind := range kinds {
 					// On SQLite only a crash leaves something else than on Postgres.
@@ -53,7 +51,6 @@ func TestA3_A5_A8_C5_EveryStepFailsInEveryWay(t *testing.T) {
 					t.Run(point+", "+kind, func(t *testing.T) {
 						t.Parallel()
 						db := prepare(t)
-						db.do(t, tables)
 						require.Empty(t, db.try(t, point, kind, "none"))
 					})
 				}
@@ -78,16 +75,13 @@ func everyStepFails(t *testing.T, variant string) {
 			t.Run(point+", "+kind, func(t *testing.T) {
 				t.Parallel()
 				db := postgresDatabase(t)
-				tables, err := migrate.Print(db.dialect)
-				require.NoError(t, err)
-				db.do(t, tables)
 				require.Empty(t, db.try(t, point, kind, variant))
 			})
 		}
 	}
 }
 
-// pointDatabase is an empty database that a process is pointed at.
+// pointDatabase is an empty, migrated database that a process is pointed at.
 type pointDatabase struct {
 	*sql.DB
 	dialect      dialect.Dialect
@@ -105,12 +99,14 @@ func openPoint(t *testing.T, d dialect.Dialect, driver, dsn, past string) pointD
 
 // sqliteDatabase waits for no disk: what a process has written outlives it, and no machine ends here.
 func sqliteDatabase(t *testing.T) pointDatabase {
-	return openPoint(t, dialect.SQLite, "sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+
+	db := openPoint(t, dialect.SQLite, "sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+
 		"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)", "0")
+	require.NoError(t, migrate.Up(t.Context(), db.DB, db.dialect))
+	return db
 }
 
 func postgresDatabase(t *testing.T) pointDatabase {
-	return openPoint(t, dialect.Postgres, "postgres", servicetest.PostgresDSN(t), "now()")
+	return openPoint(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t), "now()")
 }
 
 func (db pointDatabase) do(t *testing.T, statements string) {
