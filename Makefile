@@ -79,7 +79,6 @@ test-unit: ## Run the tests that need no server
 
 # tests/ci/gotest/plan.go defines the tiers. Many tests wait for leases and locks, so more of them run at once than there are cores.
 # The stress tag lengthens the timeouts of Watermill's Pub/Sub suite. make verify runs go vet.
-# Go caches the result of a package that reads no server's address. GOFLAGS=-count=1 disables that.
 GOTEST     = go run ./tests/ci/gotest -started $$(date +%s)
 TEST_FLAGS = -vet=off -tags stress -timeout $(TIMEOUT)
 

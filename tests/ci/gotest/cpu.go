@@ -3,10 +3,8 @@ package main
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
@@ -14,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"text/tabwriter"
 	"time"
 )
@@ -21,71 +20,53 @@ import (
 // usage is the CPU time, user and system, that a package has cost.
 type usage struct {
 	build time.Duration // compiling the package and its tests, and linking them
-	run   time.Duration // the test binary and the processes that it has waited for
+	run   time.Duration // the test binary and its child processes
 }
 
 func (u usage) total() time.Duration { return u.build + u.run }
 
 // meter adds up the CPU time of "go test" commands by package.
 type meter struct {
-	root     string           // absolute path of the repository
+	root string // absolute path of the repository
+
+	mu       sync.Mutex
 	packages map[string]usage // by directory, relative to root
 	total    time.Duration
 }
 
 func newMeter(root string) (*meter, error) {
 	root, err := filepath.Abs(root)
-	if err == nil {
-		root, err = filepath.EvalSymlinks(root)
-	}
 	return &meter{root: root, packages: map[string]usage{}}, err
 }
 
-// timesVariable names the directory in which timedExec leaves one file for each test binary.
-const timesVariable = "WATERMILL_INBOX_TIMES"
-
-// timedExec is the value of "go test -exec". It is part of the key of cached results, so it must not contain a path.
-// It also shuffles the tests, because the go command's own -shuffle flag disables the cache.
-const timedExec = `sh -c '"$0" -test.shuffle=on "$@"; status=$?; { pwd -P; times; } >"$` + timesVariable + `/$$"; exit $status'`
-
-// actionGraph is the file in which the go command lists its compiler and linker runs.
-const actionGraph = "actions.json"
-
-// attach makes a "go test" command record its CPU time. Call finish after the command has ended.
-func (m *meter) attach(cmd *exec.Cmd) (finish func() error, err error) {
+// run runs a "go test" command, and adds its CPU time.
+func (m *meter) run(cmd *exec.Cmd) error {
 	dir, err := os.MkdirTemp("", "gotest")
-	if err != nil {
-		return nil, err
-	}
-	cmd.Args = slices.Insert(cmd.Args, len([]string{"go", "test"}), "-exec", timedExec, "-debug-actiongraph", filepath.Join(dir, actionGraph))
-	cmd.Env = append(cmd.Environ(), timesVariable+"="+dir)
-	return func() error {
-		if state := cmd.ProcessState; state != nil {
-			m.total += state.UserTime() + state.SystemTime()
-		}
-		return errors.Join(m.read(os.DirFS(dir)), os.RemoveAll(dir))
-	}, nil
-}
-
-func (m *meter) read(dir fs.FS) error {
-	files, err := fs.ReadDir(dir, ".")
 	if err != nil {
 		return err
 	}
-	for _, file := range files {
-		text, err := fs.ReadFile(dir, file.Name())
-		if err != nil {
-			return err
-		}
-		add := m.addRun
-		if file.Name() == actionGraph {
-			add = m.addBuilds
-		}
-		if err := add(text); err != nil {
-			return fmt.Errorf("%s: %w", file.Name(), err)
-		}
+	defer func() { _ = os.RemoveAll(dir) }()
+	graph := filepath.Join(dir, "actions.json") // lists the runs of the compiler and the linker
+	cmd.Args = slices.Insert(cmd.Args, len([]string{"go", "test"}), "-debug-actiongraph", graph)
+	if err := cmd.Start(); err != nil {
+		return err
 	}
-	return nil
+	stop := watchTests(cmd.Process.Pid)
+	failure := cmd.Wait()
+	runs := stop()
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.total += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	m.addRuns(runs)
+	text, err := os.ReadFile(graph)
+	if err == nil {
+		err = m.addBuilds(text)
+	}
+	if err != nil && failure == nil { // the tests' result does not depend on the figures
+		_, _ = fmt.Fprintln(os.Stderr, "gotest: read the build times:", err)
+	}
+	return failure
 }
 
 // addBuilds reads an action graph. Packages of other repositories count only toward the total.
@@ -106,21 +87,13 @@ func (m *meter) addBuilds(graph []byte) error {
 	return nil
 }
 
-// addRun reads the output of timedExec: a directory, and four times of the form 1m2.5s.
-func (m *meter) addRun(text []byte) error {
-	dir, times, _ := strings.Cut(string(text), "\n")
-	dir, err := filepath.Rel(m.root, dir)
-	if err != nil {
-		return err
-	}
-	for field := range strings.FieldsSeq(times) {
-		took, err := time.ParseDuration(strings.ReplaceAll(field, ",", ".")) // some locales have a decimal comma
-		if err != nil {
-			return err
+// addRuns takes the result of watchTests.
+func (m *meter) addRuns(runs map[string]time.Duration) {
+	for absolute, took := range runs {
+		if dir, err := filepath.Rel(m.root, absolute); err == nil {
+			m.add(filepath.ToSlash(dir), usage{run: took})
 		}
-		m.add(filepath.ToSlash(dir), usage{run: took})
 	}
-	return nil
 }
 
 func (m *meter) add(dir string, more usage) {

@@ -1,8 +1,9 @@
 package main
 
 import (
-	"io"
+	"crypto/rand"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -14,17 +15,14 @@ import (
 
 func TestCPUTimeIsSplitIntoBuildingAndRunning(t *testing.T) {
 	m := &meter{root: "/repository", packages: map[string]usage{}, total: 100 * time.Second}
-	require.NoError(t, m.read(fstest.MapFS{
-		actionGraph: {Data: []byte(strings.ReplaceAll(`[
-			{"Package": "LIBRARY/uow", "CmdUser": 1000000000},
-			{"Package": "LIBRARY/uow_test", "CmdUser": 2000000000},
-			{"Package": "LIBRARY/uow.test", "CmdUser": 3000000000, "CmdSys": 500000000},
-			{"Package": "LIBRARY/inbox.test"},
-			{"Package": "fmt", "CmdUser": 9000000000}
-		]`, "LIBRARY", library))},
-		"1": {Data: []byte("/repository/uow\n0m0.000000s 0m0.000000s\n0m1.500000s 0m0.500000s\n")},
-		"2": {Data: []byte("/repository/tests/e2e/inbox\n0m0,000s 0m0,000s\n1m2,000s 0m0,500s\n")},
-	}))
+	require.NoError(t, m.addBuilds([]byte(strings.ReplaceAll(`[
+		{"Package": "LIBRARY/uow", "CmdUser": 1000000000},
+		{"Package": "LIBRARY/uow_test", "CmdUser": 2000000000},
+		{"Package": "LIBRARY/uow.test", "CmdUser": 3000000000, "CmdSys": 500000000},
+		{"Package": "LIBRARY/inbox.test"},
+		{"Package": "fmt", "CmdUser": 9000000000}
+	]`, "LIBRARY", library))))
+	m.addRuns(map[string]time.Duration{"/repository/uow": 2 * time.Second, "/repository/tests/e2e/inbox": 62500 * time.Millisecond})
 	var out strings.Builder
 	m.print(&out)
 	assert.Equal(t, `  build   run  CPU seconds, without the shared servers
@@ -35,26 +33,47 @@ func TestCPUTimeIsSplitIntoBuildingAndRunning(t *testing.T) {
 `, out.String())
 }
 
-// The go command does not document -debug-actiongraph, so this test runs it.
-func TestMeterReadsTheGoCommand(t *testing.T) {
+func TestRunTimeIncludesDescendants(t *testing.T) {
+	tree := readProcesses(fstest.MapFS{
+		"10/stat":   {Data: []byte("10 (a.test) S 1 0 0 0 0 0 0 0 0 0 100 20 3 4 20 0")},
+		"11/stat":   {Data: []byte("11 (a (b) c) R 10 0 0 0 0 0 0 0 0 0 200 0 0 0 20 0")},
+		"12/stat":   {Data: []byte("12 (postgres) R 11 0 0 0 0 0 0 0 0 0 0 400 0 0 20 0")},
+		"13/stat":   {},
+		"self/stat": {Data: []byte("14 (gotest) R 10 0 0 0 0 0 0 0 0 0 900 0 0 0 20 0")},
+	})
+	require.Len(t, tree[1], 1)
+	assert.Equal(t, 7270*time.Millisecond, tree.cpu(tree[1][0]))
+}
+
+// The go command does not document -debug-actiongraph, and many flags disable its cache, so this test runs it.
+func TestMeasuredResultIsCached(t *testing.T) {
+	t.Setenv("GOFLAGS", strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", ""))
 	root := t.TempDir()
 	require.NoError(t, os.CopyFS(root, fstest.MapFS{
 		"go.mod": {Data: []byte("module " + library + "\n")},
 		"p/p_test.go": {Data: []byte(`package p
-			import ("flag"; "testing")
-			func TestShuffled(t *testing.T) {
-				if flag.Lookup("test.shuffle").Value.String() == "on" { t.Fatal("fails as planned") }
+			import ("testing"; "time")
+			func TestUsesCPU(t *testing.T) {
+				t.Log("` + rand.Text() + `") // no earlier run has cached this test
+				for start := time.Now(); time.Since(start) < time.Second; {}
 			}`)},
 	}))
 	found, err := plan{}.list(root)
 	require.NoError(t, err)
-	found.meter, err = newMeter(root)
-	require.NoError(t, err)
-	r := newReport(io.Discard)
-	require.Error(t, found.goTest([]string{"-vet=off"}, found.paths, r.read), "the exit status is passed on")
-	require.Len(t, r.failures, 1)
-	assert.Contains(t, r.failures[0].said, "fails as planned")
-	assert.Len(t, found.meter.packages, 1, "the build and the run belong to one package")
-	assert.Positive(t, found.meter.packages["p"].build)
-	assert.GreaterOrEqual(t, found.meter.total, found.meter.packages["p"].build)
+	run := func() (string, usage) {
+		found.meter, err = newMeter(root)
+		require.NoError(t, err)
+		var out strings.Builder
+		require.NoError(t, found.goTest([]string{"-vet=off"}, found.paths, newReport(&out).read), "%s", &out)
+		return out.String(), found.meter.packages["p"]
+	}
+	out, first := run()
+	assert.NotContains(t, out, "(cached)")
+	assert.Positive(t, first.build)
+	if runtime.GOOS == "linux" {
+		assert.Positive(t, first.run)
+	}
+	out, second := run()
+	assert.Contains(t, out, "(cached)")
+	assert.Zero(t, second)
 }

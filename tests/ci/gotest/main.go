@@ -50,14 +50,9 @@ func runTier(tier string, started time.Time, flags []string) error {
 		return err
 	}
 	fmt.Printf("%s: building and testing %d packages\n", chosen.name, len(found.paths))
-	// Go reruns a cached test if a server's address has changed. External servers keep their addresses.
-	external := os.Getenv(services.ExternalVariable) != ""
-	if external || os.Getenv("WATERMILL_INBOX_KAFKA_BROKERS") != "" {
-		flags = append([]string{"-count=1"}, flags...)
-	}
 	v := verdict{
 		out: os.Stdout, run: found.goTest, beforeResult: found.meter.print,
-		allowSkips:    external, // tests cannot stop external servers, so some of them skip
+		allowSkips:    os.Getenv(services.ExternalVariable) != "", // tests cannot stop external servers, so some of them skip
 		allowDeferred: slices.Contains(chosen.flags, "-short"),
 	}
 	ok = v.of(slices.Concat(chosen.flags, flags), found.paths)

@@ -2,8 +2,8 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -39,6 +39,7 @@ type testFile struct {
 type build struct {
 	oldest bool // without the workspace
 	noRace bool
+	cached bool   // Go may reuse an earlier result
 	run    string // pattern of the tests; default: all
 }
 
@@ -83,13 +84,25 @@ func (p plan) list(root string) (packages, error) {
 		}
 		found.paths = append(found.paths, importPath)
 		noRace := slices.Contains(p.noRace, dir)
-		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace}
+		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace, cached: cacheable(dir, modules[dir], files)}
 		if p.tests[dir] != nil {
 			b.run = matchAny(p.tests)
 		}
 		found.builds[importPath] = b
 	}
 	return found, err
+}
+
+// needsMore matches the imports of a test that uses a server or another program. Go's cache does not notice when those change.
+var needsMore = regexp.MustCompile(`"(os/exec|` + regexp.QuoteMeta(library) + `/tests/services[^"]*)"`)
+
+// cacheable reports whether Go's cache knows all inputs of a package's tests.
+// It does not know the files outside a module, which the tests of nested modules can read.
+func cacheable(dir, module string, files []testFile) bool {
+	if dir == "tests/e2e/kafka" { // its broker runs in the test process
+		return os.Getenv("WATERMILL_INBOX_KAFKA_BROKERS") == ""
+	}
+	return module == "." && !slices.ContainsFunc(files, func(file testFile) bool { return file.dir == dir && needsMore.Match(file.source) })
 }
 
 // ignored matches the directory names that the go command ignores.
@@ -105,6 +118,9 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 		b := p.builds[importPath]
 		if commands[b] == nil {
 			cmd := exec.Command("go", "test", "-json")
+			if !b.cached { // each of these flags disables the cache
+				cmd.Args = append(cmd.Args, "-count=1", "-shuffle=on")
+			}
 			if b.run != "" {
 				cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
 			}
@@ -127,32 +143,28 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 	return commands
 }
 
-// goTest runs the commands concurrently and passes their events to read.
+// goTest runs the commands and passes their events to read. The cached packages run first, so that their commands
+// and the others do not compile the same dependencies concurrently.
 func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
 	events, out := io.Pipe()
-	var tests errgroup.Group
-	commands := p.commands(flags, paths)
-	for _, cmd := range commands {
-		if p.meter == nil {
-			break
-		}
-		finish, err := p.meter.attach(cmd)
-		if err != nil {
-			return err
-		}
-		defer func() {
-			if err := finish(); err != nil { // the tests' result does not depend on the figures
-				_, _ = fmt.Fprintln(os.Stderr, "gotest: read the CPU times:", err)
-			}
-		}()
-	}
-	for _, cmd := range commands {
-		cmd.Stdout, cmd.Stderr = &lines{out: out}, os.Stderr
-		tests.Go(cmd.Run)
+	commands, run := p.commands(flags, paths), (*exec.Cmd).Run
+	if p.meter != nil {
+		run = p.meter.run
 	}
 	ended := make(chan error, 1)
 	go func() {
-		ended <- tests.Wait()
+		var failure error
+		for _, cached := range []bool{true, false} {
+			var tests errgroup.Group
+			for b, cmd := range commands {
+				if b.cached == cached {
+					cmd.Stdout, cmd.Stderr = &lines{out: out}, os.Stderr
+					tests.Go(func() error { return run(cmd) })
+				}
+			}
+			failure = cmp.Or(failure, tests.Wait())
+		}
+		ended <- failure
 		_ = out.Close()
 	}()
 	if err := read(events); err != nil {

@@ -84,7 +84,7 @@ func TestReleaseTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
 		assert.ElementsMatch(t, names, declared[dir])
 		path := library + "/" + dir
 		require.Contains(t, found.paths, path)
-		assert.Equal(t, []string{"-run=" + pattern.String(), path}, found.commands(nil, []string{path})[found.builds[path]].Args[3:])
+		assert.Equal(t, []string{"-run=" + pattern.String(), path}, found.commands(nil, []string{path})[found.builds[path]].Args[5:])
 	}
 	assert.Contains(t, extended.flags, "-skip="+pattern.String())
 }
@@ -93,8 +93,8 @@ func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
 	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/compat", library + "/tests/e2e/inbox"})
-	assert.Equal(t, []string{"-v", library + "/tests/compat"}, commands[build{noRace: true}].Args[3:])
-	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[build{}].Args[3:])
+	assert.Equal(t, []string{"-v", library + "/tests/compat"}, commands[build{noRace: true}].Args[5:])
+	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[build{}].Args[5:])
 }
 
 func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
@@ -106,8 +106,19 @@ func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 		}
 		return described
 	}
-	assert.Equal(t, []string{"GOWORK= go test -json ./uow ./uow/entuow ./router"}, commands(core))
-	assert.ElementsMatch(t, []string{"GOWORK=off go test -json ./uow ./router", "GOWORK= go test -json ./uow/entuow"}, commands(extended))
+	const nested = "GOWORK= go test -json -count=1 -shuffle=on ./uow/entuow"
+	assert.ElementsMatch(t, []string{"GOWORK= go test -json ./uow ./router", nested}, commands(core))
+	assert.ElementsMatch(t, []string{"GOWORK=off go test -json ./uow ./router", nested}, commands(extended))
+}
+
+func TestPackagesThatNeedAServerAreNeverCached(t *testing.T) {
+	t.Setenv("WATERMILL_INBOX_KAFKA_BROKERS", "localhost:9092")
+	found, err := plan{}.list("../../..")
+	require.NoError(t, err)
+	for _, dir := range []string{"router/rabbitmq", "tests/storetest", "tests/docs", "tests/e2e/retries", "tests/e2e/patterns", "tests/e2e/kafka"} {
+		assert.False(t, found.builds[library+"/"+dir].cached, dir)
+	}
+	assert.True(t, found.builds[library+"/middleware"].cached)
 }
 
 func TestOnlyRepeatedPackagesAreOmitted(t *testing.T) {
