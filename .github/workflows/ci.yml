@@ -9,7 +9,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45 # allows for empty caches; the budgets in CONTRIBUTING.md apply to warm ones
+    timeout-minutes: 60 # allows for empty caches; the budgets in CONTRIBUTING.md apply to warm ones
     strategy:
       fail-fast: false
       matrix:
@@ -27,15 +27,8 @@ jobs:
         with:
           go-version-file: go.work
       - run: .ci/run
+      # .ci/run tests the library only with its oldest dependencies, so main also gets a plain make test.
+      - run: make test test-release
+        if: ${{ github.event_name != 'pull_request' }}
       - run: make vuln
         if: ${{ !cancelled() }}
-  release-tier:
-    if: github.event_name != 'pull_request'
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: go.work
-      - run: make test-release

@@ -6,7 +6,7 @@ import "testing"
 // default, it treats any other skipped test as a failure.
 
 // Deferred is the skip message of [Extended].
-const Deferred = "runs in a later tier"
+const Deferred = "runs in .ci/run or make test-release"
 
 // Extended marks a test that "make test" leaves to a later tier. It skips the test if the -short
 // flag is set.

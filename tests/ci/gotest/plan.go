@@ -19,7 +19,7 @@ type plan struct {
 
 var (
 	// coreOnly lists the packages that do not need the race detector, and in which -short leaves out no test.
-	coreOnly = []string{"examples/checkout", "examples/console", "examples/cqrs", "examples/kafka", "examples/orm", "tests/docs", "tests/e2e/faults"}
+	coreOnly = []string{"examples/checkout", "examples/console", "examples/cqrs", "examples/kafka", "examples/orm", "tests/docs"}
 	// extendedOnly lists the packages that test costs, compatibility, the models, MariaDB and Kafka,
 	// and those that repeat a feature with another version of watermill-sql or in the demo.
 	extendedOnly = []string{
@@ -39,14 +39,14 @@ var (
 	// reconnects, and tests/e2e/brokers when watermill-nats closes a subscription during a delivery.
 	noRace = []string{
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
-		"tests/e2e/cost", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
+		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
 		"tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
 	raceBeforeRelease = []string{"cmd/watermill-inbox", "tests/e2e/lifecycle"}
 )
 
-// otherDrivers matches the subtests that repeat a test of lib/pq with pgx.
+// otherDrivers matches the direct subtests that run on pgx instead of lib/pq.
 const otherDrivers = "/^pgx"
 
 var (

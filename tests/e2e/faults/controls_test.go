@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
 )
 
 // The checker of the test above finds what is wrong with programs that are wrong, and names it.

@@ -16,6 +16,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 )
@@ -106,6 +107,7 @@ func sqliteDatabase(t *testing.T) pointDatabase {
 }
 
 func postgresDatabase(t *testing.T) pointDatabase {
+	testutil.Extended(t) // make test crashes at each step on SQLite
 	return openPoint(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t), "now()")
 }
 

@@ -18,8 +18,8 @@ import (
 
 func TestA25_ReadOnlyPostgresFailsReadiness(t *testing.T) {
 	t.Parallel()
-	for _, driver := range []string{"pgx", "pgxpool"} { // lib/pq overrides the setting
-		t.Run(driver, func(t *testing.T) {
+	for name, driver := range map[string]string{"sql": "pgx", "pgxpool": "pgxpool"} { // lib/pq overrides the setting
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newService(t, driver, 1)
 			r, err := router.New(router.Config{Inbox: s.inbox}, nil)

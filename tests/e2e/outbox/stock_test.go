@@ -23,8 +23,7 @@ import (
 // in the same database, ours forwards what is committed after it began; Watermill's, which reads up
 // to the oldest open transaction, forwards nothing until that one ends.
 func TestC8_BesideWatermillsForwarder(t *testing.T) {
-	testutil.NeedsPostgres(t, 13, "watermill-sql")
-	db := fixture.NewPostgres(t)
+	db := fixture.NewForWatermillSQL(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := make(chan error, 2)
 

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqluow"
 )
@@ -63,7 +64,9 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 // The subscriber holds one of the two connections.
 func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 	testutil.NeedsPostgres(t, 13, "watermill-sql")
-	onEngines(t, func(t *testing.T, a *app) {
+	t.Parallel()
+	t.Run("postgres", func(t *testing.T) {
+		a := suite.SQL(t, databases.Open(t, "postgres", premigrated.IsolatedPostgresDSN(t)))
 		pool := a.db.DB
 		pool.SetMaxOpenConns(2)
 		schema, topic := wmsql.DefaultPostgreSQLSchema{}, strings.ToLower(watermill.NewULID())
@@ -90,5 +93,5 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 		require.ElementsMatch(t, strings.Fields("a1 a2 a3 b1 b2 b3"), seen.all())
 		require.ElementsMatch(t, []string{"1", "2"}, h.commits.all())
 		require.Len(t, a.dead(), 2)
-	}, "postgres")
+	})
 }
