@@ -43,7 +43,7 @@ var (
 		"tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
-	raceBeforeRelease = []string{"cmd/watermill-inbox", "tests/e2e/lifecycle"}
+	raceBeforeRelease = []string{"cmd/watermill-inbox", "tests/e2e/lifecycle", "tests/e2e/retries"}
 )
 
 // otherDrivers matches the direct subtests that run on pgx instead of lib/pq.
