@@ -2,18 +2,12 @@ package main
 
 import (
 	"bytes"
-	"cmp"
-	"errors"
-	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
-
-	"golang.org/x/sync/errgroup"
 )
 
 const library = "github.com/watermill-inbox/watermill-inbox"
@@ -110,83 +104,3 @@ var ignored = regexp.MustCompile(`^([._].*|testdata|vendor)$`)
 
 // matrixTag matches a build constraint that requires the tag matrix, such as "matrix" or "unix && matrix".
 var matrixTag = regexp.MustCompile(`(?m)^//go:build (.* )?matrix\b`)
-
-// commands returns one "go test" command for each build.
-func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
-	commands := map[build]*exec.Cmd{}
-	for _, importPath := range paths {
-		b := p.builds[importPath]
-		if commands[b] == nil {
-			cmd := exec.Command("go", "test", "-json")
-			if !b.cached { // each of these flags disables the cache
-				cmd.Args = append(cmd.Args, "-count=1", "-shuffle=on")
-			}
-			if b.run != "" {
-				cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
-			}
-			cmd.Args = append(cmd.Args, flags...)
-			if b.noRace { // without the flags in the Makefile's RACE, the build shares its cache with make test
-				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool {
-					return arg == "-race" || arg == "-trimpath" || strings.HasPrefix(arg, "-gcflags=")
-				})
-			}
-			cmd.Dir = p.root
-			workspace := "GOWORK="
-			if b.oldest {
-				workspace += "off"
-			}
-			cmd.Env = append(cmd.Environ(), workspace)
-			commands[b] = cmd
-		}
-		commands[b].Args = append(commands[b].Args, importPath)
-	}
-	return commands
-}
-
-// goTest runs the commands and passes their events to read. The cached packages run first, so that their commands
-// and the others do not compile the same dependencies concurrently.
-func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
-	events, out := io.Pipe()
-	commands, run := p.commands(flags, paths), (*exec.Cmd).Run
-	if p.meter != nil {
-		run = p.meter.run
-	}
-	ended := make(chan error, 1)
-	go func() {
-		var failure error
-		for _, cached := range []bool{true, false} {
-			var tests errgroup.Group
-			for b, cmd := range commands {
-				if b.cached == cached {
-					cmd.Stdout, cmd.Stderr = &lines{out: out}, os.Stderr
-					tests.Go(func() error { return run(cmd) })
-				}
-			}
-			failure = cmp.Or(failure, tests.Wait())
-		}
-		ended <- failure
-		_ = out.Close()
-	}()
-	if err := read(events); err != nil {
-		_ = events.CloseWithError(err) // nobody reads on, so the tests must not wait for it
-		return errors.Join(err, <-ended)
-	}
-	return <-ended
-}
-
-// lines writes whole lines, so that the output of concurrent commands does not mix.
-type lines struct {
-	out  io.Writer
-	rest []byte
-}
-
-func (l *lines) Write(text []byte) (int, error) {
-	l.rest = append(l.rest, text...)
-	end := bytes.LastIndexByte(l.rest, '\n') + 1
-	if end == 0 {
-		return len(text), nil
-	}
-	_, err := l.out.Write(l.rest[:end])
-	l.rest = append(l.rest[:0], l.rest[end:]...)
-	return len(text), err
-}
