@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -23,6 +24,9 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 			if !b.cached { // each of these flags disables the cache
 				cmd.Args = append(cmd.Args, "-count=1", "-shuffle=on")
 			}
+			if b.concurrent > 0 {
+				cmd.Args = append(cmd.Args, "-p="+strconv.Itoa(b.concurrent))
+			}
 			if b.run != "" {
 				cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
 			}
@@ -37,7 +41,11 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 			if b.oldest {
 				workspace += "off"
 			}
-			cmd.Env = append(cmd.Environ(), workspace)
+			cmd.Env = cmd.Environ()
+			if b.cached { // t.TempDir reads this variable, and package services gives it a new value in every run
+				cmd.Env = append(cmd.Env, "GOTMPDIR=")
+			}
+			cmd.Env = append(cmd.Env, workspace)
 			commands[b] = cmd
 		}
 		commands[b].Args = append(commands[b].Args, importPath)

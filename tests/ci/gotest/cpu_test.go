@@ -54,13 +54,14 @@ func TestMeasuredResultIsCached(t *testing.T) {
 		"p/p_test.go": {Data: []byte(`package p
 			import ("testing"; "time")
 			func TestUsesCPU(t *testing.T) {
-				t.Log("` + rand.Text() + `") // no earlier run has cached this test
+				t.Log(t.TempDir(), "` + rand.Text() + `") // no earlier run has cached this test
 				for start := time.Now(); time.Since(start) < time.Second; {}
 			}`)},
 	}))
 	found, err := plan{}.list(root)
 	require.NoError(t, err)
 	run := func() (string, usage) {
+		t.Setenv("GOTMPDIR", t.TempDir())
 		found.meter, err = newMeter(root)
 		require.NoError(t, err)
 		var out strings.Builder

@@ -31,10 +31,11 @@ type testFile struct {
 
 // build describes how a package is compiled, and which of its tests run.
 type build struct {
-	oldest bool // without the workspace
-	noRace bool
-	cached bool   // Go may reuse an earlier result
-	run    string // pattern of the tests; default: all
+	oldest     bool // without the workspace
+	noRace     bool
+	cached     bool   // Go may reuse an earlier result
+	concurrent int    // packages that run at once; default: as the flags say
+	run        string // pattern of the tests; default: all
 }
 
 // list finds the tier's packages that have tests. It walks the tree because
@@ -79,6 +80,7 @@ func (p plan) list(root string) (packages, error) {
 		found.paths = append(found.paths, importPath)
 		noRace := slices.Contains(p.noRace, dir)
 		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace, cached: cacheable(dir, modules[dir], files)}
+		b.concurrent = p.concurrency(noRace)
 		if p.tests[dir] != nil {
 			b.run = matchAny(p.tests)
 		}

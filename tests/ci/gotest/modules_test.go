@@ -84,7 +84,7 @@ func TestReleaseTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
 		assert.ElementsMatch(t, names, declared[dir])
 		path := library + "/" + dir
 		require.Contains(t, found.paths, path)
-		assert.Equal(t, []string{"-run=" + pattern.String(), path}, found.commands(nil, []string{path})[found.builds[path]].Args[5:])
+		assert.Equal(t, []string{"-run=" + pattern.String(), path}, found.commands(nil, []string{path})[found.builds[path]].Args[6:])
 	}
 	assert.Contains(t, extended.flags, "-skip="+pattern.String())
 }
@@ -93,8 +93,8 @@ func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
 	found, err := extended.list("../../..")
 	require.NoError(t, err)
 	commands := found.commands([]string{"-race", "-trimpath", "-gcflags=x", "-v"}, []string{library + "/tests/compat", library + "/tests/e2e/inbox"})
-	assert.Equal(t, []string{"-v", library + "/tests/compat"}, commands[build{noRace: true}].Args[5:])
-	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[build{}].Args[5:])
+	assert.Equal(t, []string{"-v", library + "/tests/compat"}, commands[found.builds[library+"/tests/compat"]].Args[6:])
+	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[found.builds[library+"/tests/e2e/inbox"]].Args[6:])
 }
 
 func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
@@ -102,7 +102,8 @@ func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 		found, err := p.list("../../..")
 		require.NoError(t, err)
 		for _, cmd := range found.commands(nil, []string{library + "/uow", library + "/uow/entuow", library + "/router"}) {
-			described = append(described, cmd.Env[len(cmd.Env)-1]+" "+strings.ReplaceAll(strings.Join(cmd.Args, " "), library, "."))
+			args := slices.DeleteFunc(cmd.Args, func(arg string) bool { return strings.HasPrefix(arg, "-p=") })
+			described = append(described, cmd.Env[len(cmd.Env)-1]+" "+strings.ReplaceAll(strings.Join(args, " "), library, "."))
 		}
 		return described
 	}

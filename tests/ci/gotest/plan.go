@@ -2,6 +2,7 @@ package main
 
 import (
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -65,6 +66,19 @@ var (
 
 func (p plan) includes(dir string) bool {
 	return (p.only == nil || slices.Contains(p.only, dir) || p.tests[dir] != nil) && !slices.Contains(p.exclude, dir)
+}
+
+// concurrency returns how many packages of one build run at once, or 0 for a tier with a single kind of build.
+// The builds share the cores. Running more packages costs more CPU, because the tests poll while they wait.
+func (p plan) concurrency(noRace bool) int {
+	switch cores := runtime.GOMAXPROCS(0); {
+	case p.noRace == nil:
+		return 0
+	case noRace: // most of the work
+		return cores
+	default:
+		return max(1, cores/2)
+	}
 }
 
 // matchAny returns a pattern for -run or -skip that matches the tests.
