@@ -41,10 +41,11 @@ var (
 	noRace = []string{
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
 		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
-		"tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release",
+		"tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/ci/gotest",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
-	raceBeforeRelease = []string{"cmd/watermill-inbox", "tests/e2e/lifecycle", "tests/e2e/retries"}
+	// It makes them three to four times as expensive, and other packages run the same library code with it.
+	raceBeforeRelease = []string{"cmd/watermill-inbox", "tests/e2e/lifecycle", "tests/e2e/retries", "tests/storetest"}
 )
 
 // otherDrivers matches the direct subtests that run on pgx instead of lib/pq.
@@ -58,7 +59,7 @@ var (
 		name: "make test-extended", flags: []string{"-skip=" + matchAny(releaseTests)},
 		exclude: slices.Concat(coreOnly, releaseOnly), noRace: slices.Concat(noRace, raceBeforeRelease), oldest: true,
 	}
-	preRelease = plan{name: "make test-release", only: slices.Concat(releaseOnly, raceBeforeRelease), tests: releaseTests, noRace: noRace}
+	preRelease = plan{name: "make test-release", only: slices.Concat(releaseOnly, raceBeforeRelease), tests: releaseTests, noRace: noRace, oldest: true}
 
 	// plans has the values of the flag -tier.
 	plans = map[string]plan{"core": core, "core-in-ci": coreInCI, "extended": extended, "release": preRelease}
