@@ -24,7 +24,7 @@ RACE    ?= -race $(QUICK) $(foreach package,$(UNINSTRUMENTED),'-gcflags=$(packag
 export GORACE ?= atexit_sleep_ms=0
 TIMEOUT ?= 40m
 
-# The modules of go.work. The library's own go.mod holds the oldest supported versions, and make test-extended uses those.
+# The modules of go.work. The library's own go.mod holds the oldest supported versions, and the later test tiers use those.
 # Programs, benchmarks and end-to-end tests are separate modules, so that users do not inherit their dependencies.
 LIBRARY := github.com/watermill-inbox/watermill-inbox
 PACKAGES = $(patsubst $(LIBRARY)%,.%/...,$(shell GOWORK= go list -m -mod=readonly))
@@ -105,11 +105,11 @@ test-extended: ## Add the race detector, other drivers, MariaDB, Kafka, costs an
 
 .PHONY: test-release
 test-release: ## Test the browser, installation, the release script, other brokers, the benchmark and seeded faults
-	@echo "make test-release: starts temporary Postgres, RabbitMQ, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
+	@echo "make test-release: starts temporary Postgres, RabbitMQ, PgBouncer, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
 	@[ "$$EUID" = 0 ] || command -v chromium chromium-browser google-chrome >/dev/null || \
 	  { echo "Chromium is missing. Run: sudo apt-get install chromium fonts-dejavu-core" >&2; exit 1; }
 	@$(NEED_CC)
-	@$(WITH_SERVICES) -only postgres,rabbitmq,redis,mariadb -- $(GOTEST) -tier release -- -parallel 3 -count=1 $(RACE) $(TEST_FLAGS)
+	@$(WITH_SERVICES) -- $(GOTEST) -tier release -- -parallel 3 -count=1 $(RACE) $(TEST_FLAGS)
 
 # tests/ci/gotest/entries.go lists the entries. The umask lets the servers' unprivileged users read what micromamba installs.
 .PHONY: test-matrix

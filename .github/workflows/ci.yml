@@ -27,8 +27,10 @@ jobs:
         with:
           go-version-file: go.work
       - run: .ci/run
-      # .ci/run tests the library only with its oldest dependencies, so main also gets a plain make test.
+      # .ci/run tests the library only with its oldest dependencies, and does not shuffle cached packages.
       - run: make test test-release
         if: ${{ github.event_name != 'pull_request' }}
+        env:
+          GOFLAGS: -shuffle=on
       - run: make vuln
         if: ${{ !cancelled() }}

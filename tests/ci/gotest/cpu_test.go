@@ -47,7 +47,7 @@ func TestRunTimeIncludesDescendants(t *testing.T) {
 
 // The go command does not document -debug-actiongraph, and many flags disable its cache, so this test runs it.
 func TestMeasuredResultIsCached(t *testing.T) {
-	t.Setenv("GOFLAGS", strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", ""))
+	t.Setenv("GOFLAGS", strings.NewReplacer("-count=1", "", "-shuffle=on", "").Replace(os.Getenv("GOFLAGS")))
 	root := t.TempDir()
 	require.NoError(t, os.CopyFS(root, fstest.MapFS{
 		"go.mod": {Data: []byte("module " + library + "\n")},
