@@ -48,6 +48,9 @@ type app struct {
 	db    *harness.Database // nil for the memory store
 	log   *testlog.Logger
 
+	// openHooks counts the hooks whose transactions have not run their callbacks. The rows are visible before that.
+	openHooks atomic.Int32
+
 	// Tests change these fields before start.
 	cfg        router.Config
 	sub        router.SubscriberConfig
@@ -247,6 +250,7 @@ func (a *app) dead() []inboxstore.DeadRow {
 func (a *app) drain() {
 	a.t.Helper()
 	a.await("an empty inbox", func() bool { s := a.stored(); return s.Accepted+s.Leased+s.Waiting == 0 })
+	a.await("the hooks' commit callbacks", func() bool { return a.openHooks.Load() == 0 })
 }
 
 // finish drains the inbox, stops the routers and returns all effects in order.

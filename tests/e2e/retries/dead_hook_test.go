@@ -41,7 +41,14 @@ func (h *hook) run(ctx context.Context, dead inbox.Dead) error {
 
 func (a *app) addHook() *hook {
 	h := &hook{}
-	a.cfg.OnDead = h.run
+	a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
+		// Callbacks run in reverse order, so this one runs last.
+		a.openHooks.Add(1)
+		if a.store.UnitOfWork().AfterEnd(ctx, func(bool) { a.openHooks.Add(-1) }) != nil {
+			a.openHooks.Add(-1)
+		}
+		return h.run(ctx, dead)
+	}
 	return h
 }
 
