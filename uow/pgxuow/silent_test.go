@@ -34,7 +34,7 @@ func (atCommit) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData)
 // and a moment more, but not until the operating system gives it up.
 func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, dsn string, commit atCommit) uow.Beginner{
-		"pgx": func(t *testing.T, dsn string, commit atCommit) uow.Beginner {
+		"native": func(t *testing.T, dsn string, commit atCommit) uow.Beginner {
 			config, err := pgxpool.ParseConfig(dsn)
 			require.NoError(t, err)
 			config.ConnConfig.Tracer = commit
@@ -43,7 +43,7 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 			t.Cleanup(pool.Close)
 			return pgxuow.Pool(pool)
 		},
-		"pgx through database/sql": func(t *testing.T, dsn string, commit atCommit) uow.Beginner {
+		"through database/sql": func(t *testing.T, dsn string, commit atCommit) uow.Beginner {
 			config, err := pgx.ParseConfig(dsn)
 			require.NoError(t, err)
 			config.Tracer = commit
