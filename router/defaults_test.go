@@ -18,7 +18,7 @@ import (
 )
 
 // The defaults that the manual gives are those that a configuration gets.
-func TestDocumentedDefaults(t *testing.T) {
+func TestDocumentedRouterDefaults(t *testing.T) {
 	cfg := Config{}
 	cfg.setDefaults(watermill.NopLogger{})
 	cfg.Retry.Tries, cfg.Retry.Pauses = triesByDefault(t), cfg.Retry.backoff(cfg.Retention)

@@ -84,7 +84,7 @@ func (p packages) goTest(flags, paths []string, read func(events io.Reader) erro
 		_ = out.Close()
 	}()
 	if err := read(events); err != nil {
-		_ = events.CloseWithError(err) // nobody reads on, so the tests must not wait for it
+		_ = events.CloseWithError(err) // unblocks the commands that still write events
 		return errors.Join(err, <-ended)
 	}
 	return <-ended

@@ -82,7 +82,7 @@ func (p plan) list(root string) (packages, error) {
 		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace, cached: cacheable(dir, modules[dir], files)}
 		b.concurrent = p.concurrency(noRace)
 		if p.tests[dir] != nil {
-			b.run = matchAny(p.tests)
+			b.run, b.cached = matchAny(p.tests), false
 		}
 		found.builds[importPath] = b
 	}
@@ -93,12 +93,11 @@ func (p plan) list(root string) (packages, error) {
 var needsMore = regexp.MustCompile(`"(os/exec|` + regexp.QuoteMeta(library) + `/tests/services[^"]*)"`)
 
 // cacheable reports whether Go's cache knows all inputs of a package's tests.
-// It does not know the files outside a module, which the tests of nested modules can read.
 func cacheable(dir, module string, files []testFile) bool {
-	if dir == "tests/e2e/kafka" { // its broker runs in the test process
-		return os.Getenv("WATERMILL_INBOX_KAFKA_BROKERS") == ""
+	if module != "." {
+		return selfContained(dir)
 	}
-	return module == "." && !slices.ContainsFunc(files, func(file testFile) bool { return file.dir == dir && needsMore.Match(file.source) })
+	return !slices.ContainsFunc(files, func(file testFile) bool { return file.dir == dir && needsMore.Match(file.source) })
 }
 
 // ignored matches the directory names that the go command ignores.

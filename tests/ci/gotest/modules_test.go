@@ -47,7 +47,7 @@ func TestEveryPackageIsInATier(t *testing.T) {
 	list.Env = append(os.Environ(), "GOWORK=")
 	out, err := list.Output()
 	require.NoError(t, err)
-	assert.ElementsMatch(t, strings.Fields(string(out)), pathsOf(t, coreInCI, extended, plan{only: releaseOnly}), ".ci/run runs no package twice")
+	assert.ElementsMatch(t, strings.Fields(string(out)), pathsOf(t, plan{only: coreInCI.only}, extended, plan{only: releaseOnly}), ".ci/run runs no package twice")
 	assert.Subset(t, pathsOf(t, preRelease), pathsOf(t, plan{only: releaseOnly}))
 }
 
@@ -67,26 +67,28 @@ func TestPlansListExistingPackages(t *testing.T) {
 	}
 }
 
-func TestReleaseTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
-	found, err := preRelease.list("../../..")
-	require.NoError(t, err)
-	pattern := regexp.MustCompile(matchAny(releaseTests))
-	declared := map[string][]string{}
-	for _, file := range found.files {
-		for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
-			if pattern.Match(match[1]) {
-				declared[file.dir] = append(declared[file.dir], string(match[1]))
+func TestAnotherTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
+	assert.Equal(t, []string{"-skip=" + matchAny(preRelease.tests, coreInCI.tests)}, extended.flags)
+	for _, p := range []plan{preRelease, coreInCI} {
+		found, err := p.list("../../..")
+		require.NoError(t, err)
+		pattern := regexp.MustCompile(matchAny(p.tests))
+		declared := map[string][]string{}
+		for _, file := range found.files {
+			for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
+				if pattern.Match(match[1]) {
+					declared[file.dir] = append(declared[file.dir], string(match[1]))
+				}
 			}
 		}
+		assert.Len(t, declared, len(p.tests), "a test of another package has the same name, and would never run")
+		for dir, names := range p.tests {
+			assert.ElementsMatch(t, names, declared[dir])
+			path := library + "/" + dir
+			require.Contains(t, found.paths, path)
+			assert.Subset(t, found.commands(nil, []string{path})[found.builds[path]].Args, []string{"-count=1", "-run=" + pattern.String(), path})
+		}
 	}
-	assert.Len(t, declared, len(releaseTests), "a test of another package has the same name, and would never run")
-	for dir, names := range releaseTests {
-		assert.ElementsMatch(t, names, declared[dir])
-		path := library + "/" + dir
-		require.Contains(t, found.paths, path)
-		assert.Equal(t, []string{"-run=" + pattern.String(), path}, found.commands(nil, []string{path})[found.builds[path]].Args[6:])
-	}
-	assert.Contains(t, extended.flags, "-skip="+pattern.String())
 }
 
 func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
@@ -116,10 +118,11 @@ func TestPackagesThatNeedAServerAreNeverCached(t *testing.T) {
 	t.Setenv("WATERMILL_INBOX_KAFKA_BROKERS", "localhost:9092")
 	found, err := plan{}.list("../../..")
 	require.NoError(t, err)
-	for _, dir := range []string{"router/rabbitmq", "tests/storetest", "tests/docs", "tests/e2e/retries", "tests/e2e/patterns", "tests/e2e/kafka"} {
+	for _, dir := range []string{"router/rabbitmq", "tests/storetest", "tests/docs", "tests/e2e/retries", "tests/e2e/kafka"} {
 		assert.False(t, found.builds[library+"/"+dir].cached, dir)
 	}
 	assert.True(t, found.builds[library+"/middleware"].cached)
+	assert.True(t, found.builds[library+"/tests/e2e/patterns"].cached)
 }
 
 func TestOnlyRepeatedPackagesAreOmitted(t *testing.T) {

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"maps"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -34,6 +34,13 @@ var (
 		"tests/e2e/postgres": {"TestA19_C6_FailoverToAStandby"},
 		"tests/e2e/rabbitmq": {"TestA19_C6_RabbitMQRestartsUnderLoad", "TestC6_MessageOverTheBrokersBound"},
 	}
+	// repositoryTests lists the tests that read the manual or the sources, in slow packages that Go can cache. .ci/run runs them
+	// separately, because the files of a new clone have new modification times, which would invalidate the whole package's result.
+	repositoryTests = map[string][]string{
+		"router":             {"TestDocumentedRouterDefaults"},
+		"router/routertest":  {"TestPackageRegistersNoDriver"},
+		"tests/e2e/patterns": {"TestGuideCoversEveryDifference"},
+	}
 
 	// noRace lists the packages on which the race detector is expensive, and whose library code other packages run with it.
 	// Two packages cannot use it because of data races in dependencies: tests/e2e/health when watermill-amqp
@@ -54,9 +61,9 @@ const otherDrivers = "/^pgx"
 var (
 	core = plan{name: "make test", flags: []string{"-short", "-skip=" + otherDrivers}, exclude: slices.Concat(extendedOnly, releaseOnly)}
 	// coreInCI is the part of make test that make test-extended does not repeat.
-	coreInCI = plan{name: core.name, flags: []string{"-short"}, only: coreOnly}
+	coreInCI = plan{name: core.name, flags: []string{"-short"}, only: coreOnly, tests: repositoryTests}
 	extended = plan{
-		name: "make test-extended", flags: []string{"-skip=" + matchAny(releaseTests)},
+		name: "make test-extended", flags: []string{"-skip=" + matchAny(releaseTests, repositoryTests)},
 		exclude: slices.Concat(coreOnly, releaseOnly), noRace: slices.Concat(noRace, raceBeforeRelease), oldest: true,
 	}
 	preRelease = plan{name: "make test-release", only: slices.Concat(releaseOnly, raceBeforeRelease), tests: releaseTests, noRace: noRace, oldest: true}
@@ -83,10 +90,22 @@ func (p plan) concurrency(noRace bool) int {
 }
 
 // matchAny returns a pattern for -run or -skip that matches the tests.
-func matchAny(tests map[string][]string) string {
-	names := slices.Concat(slices.Collect(maps.Values(tests))...)
+func matchAny(lists ...map[string][]string) string {
+	var names []string
+	for _, list := range lists {
+		for _, tests := range list {
+			names = append(names, tests...)
+		}
+	}
 	slices.Sort(names) // the pattern is part of the key of cached results
 	return "^(" + strings.Join(names, "|") + ")$"
+}
+
+// selfContained reports whether a package of a nested module needs no server and no program other than its own test binary.
+// Tests that read files outside the module must be listed in repositoryTests, because Go's cache does not track those files.
+func selfContained(dir string) bool {
+	// The Kafka tests run a broker in the test process, unless the variable names a cluster.
+	return dir == "tests/e2e/patterns" || dir == "tests/e2e/kafka" && os.Getenv("WATERMILL_INBOX_KAFKA_BROKERS") == ""
 }
 
 // slowFirst lists the packages that start first, so that no core is idle at the end.
