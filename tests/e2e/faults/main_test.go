@@ -5,13 +5,11 @@ package faults
 import (
 	"os"
 	"testing"
-
-	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
 
 func TestMain(m *testing.M) {
 	if os.Getenv(pointVariable) != "" {
 		os.Exit(pointProcess())
 	}
-	servicetest.VerifyTestMain(m)
+	databases.Main(m)
 }

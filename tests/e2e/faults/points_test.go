@@ -3,22 +3,16 @@ package faults
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	_ "github.com/lib/pq"
 	"github.com/stretchr/testify/require"
-	_ "modernc.org/sqlite"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/tests/services/premigrated"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 // points are the steps of a message's way: from its delivery to the acknowledgement, and from the
@@ -82,52 +76,43 @@ func everyStepFails(t *testing.T, variant string) {
 	}
 }
 
+var databases = &harness.Pool{PostgresDriver: "postgres", Connections: 1, Setup: []string{
+	`CREATE TABLE effects (id varchar(100) NOT NULL)`,
+	`CREATE TABLE published (id varchar(100) NOT NULL)`,
+}}
+
 // pointDatabase is an empty, migrated database that a process is pointed at.
 type pointDatabase struct {
-	*sql.DB
-	dialect      dialect.Dialect
-	driver, dsn  string
-	expireLeases string // a statement
+	*harness.Database
+	past string // SQL for the end of an expired lease
 }
 
-func openPoint(t *testing.T, d dialect.Dialect, driver, dsn, past string) pointDatabase {
-	db, err := sql.Open(driver, dsn)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return pointDatabase{db, d, driver, dsn, `UPDATE outbox_messages SET lease_until = ` + past + ` WHERE state = 'leased';
-		UPDATE inbox_stored SET lease_until = ` + past + ` WHERE state = 'leased'`}
-}
-
-// sqliteDatabase waits for no disk: what a process has written outlives it, and no machine ends here.
 func sqliteDatabase(t *testing.T) pointDatabase {
-	db := openPoint(t, dialect.SQLite, "sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+
-		"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)", "0")
-	require.NoError(t, migrate.Up(t.Context(), db.DB, db.dialect))
-	return db
+	return pointDatabase{databases.Borrow(t, "sqlite"), "0"}
 }
 
 func postgresDatabase(t *testing.T) pointDatabase {
 	testutil.Extended(t) // make test crashes at each step on SQLite
-	return openPoint(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t), "now()")
+	return pointDatabase{databases.Borrow(t, "postgres"), "now()"}
 }
 
-func (db pointDatabase) do(t *testing.T, statements string) {
+func (db pointDatabase) expireLeases(t *testing.T) {
 	t.Helper()
-	_, err := db.ExecContext(t.Context(), statements)
-	require.NoError(t, err)
+	for _, table := range []string{"outbox_messages", "inbox_stored"} {
+		_, err := db.ExecContext(t.Context(), `UPDATE `+table+` SET lease_until = `+db.past+` WHERE state = 'leased'`)
+		require.NoError(t, err)
+	}
 }
 
 // try lets a process meet the fault, starts another one after it unless it came to its end, and
 // returns the promises that are broken.
 func (db pointDatabase) try(t *testing.T, point, kind, variant string) []string {
 	t.Helper()
-	db.do(t, `CREATE TABLE effects (id varchar(100) NOT NULL)`)
-	db.do(t, `CREATE TABLE published (id varchar(100) NOT NULL)`)
 	out := db.process(t, point, kind, variant)
 	require.Contains(t, out, "fired", "the step was not reached")
 	if !strings.Contains(out, "drained") {
 		if kind == "crash" || kind == "panic" {
-			db.do(t, db.expireLeases) // of the process that is gone
+			db.expireLeases(t) // of the process that is gone
 		}
 		require.Contains(t, db.process(t, "none", "none", variant), "drained")
 	}
@@ -141,7 +126,7 @@ func (db pointDatabase) process(t *testing.T, point, kind, variant string) strin
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0])
-	cmd.Env = append(os.Environ(), pointVariable+"="+point, kindVariable+"="+kind, variantVariable+"="+variant, driverVariable+"="+db.driver, dsnVariable+"="+db.dsn)
+	cmd.Env = append(os.Environ(), pointVariable+"="+point, kindVariable+"="+kind, variantVariable+"="+variant, driverVariable+"="+db.Engine, dsnVariable+"="+db.DSN)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	err := cmd.Run()
