@@ -157,12 +157,26 @@ func (c *meteredConn) prepare(query string, args []any) (string, []any) {
 			args[i] = loweredLimit
 		}
 	}
-	return number.ReplaceAllStringFunc(query, func(text string) string {
+	return lowerLimits(c.current, query, limits), args
+}
+
+// lowered caches the results of lowerLimits, because the regular expression takes longer than most statements.
+var lowered sync.Map
+
+// lowerLimits replaces a statement's limits in one of its queries with loweredLimit.
+func lowerLimits(statement, query string, limits []int) string {
+	key := [2]string{statement, query}
+	if cached, ok := lowered.Load(key); ok {
+		return cached.(string)
+	}
+	query = number.ReplaceAllStringFunc(query, func(text string) string {
 		if n, _ := strconv.Atoi(text); slices.Contains(limits, n) {
 			return strconv.Itoa(loweredLimit)
 		}
 		return text
-	}), args
+	})
+	lowered.Store(key, query)
+	return query
 }
 
 func (c *meteredConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
