@@ -65,6 +65,8 @@ type application struct {
 	faults map[string]fault
 	runs   []run
 
+	rejected []string // the IDs that the middleware has rejected
+
 	hookFaults map[string]int
 	hooks      []hookRun
 }
@@ -84,6 +86,9 @@ func (a *application) fails(msg *message.Message, kind string) bool {
 		return false
 	}
 	a.faults[idOf(msg)] = fault{kind, f.tries - 1}
+	if kind == "reject" {
+		a.rejected = append(a.rejected, idOf(msg))
+	}
 	return true
 }
 

@@ -59,7 +59,7 @@ func (m *model) checkHooks(s snapshot) error {
 		}
 		r := m.record(hook.dead.Metadata["id"])
 		id, key := m.id(r), m.id(r)
-		if hook.dead.IdempotencyKey != "" && !m.cfg.Rejects { // the key of a rejected message is an estimate
+		if hook.dead.IdempotencyKey != "" && !slices.Contains(s.rejected, r.id) { // the key of a rejected message is an estimate
 			key = identity{consumer: id.consumer, tenant: hook.dead.Tenant, key: hook.dead.IdempotencyKey}
 		}
 		switch {
@@ -78,7 +78,7 @@ func (m *model) checkHooks(s snapshot) error {
 				slices.Contains(r.keys, hook.dead.IdempotencyKey)
 			return hook.committed && (other == r || sameKey)
 		}
-		if m.cfg.DeadHook && !r.givenUp && !slices.ContainsFunc(s.hooks, covers) && !m.protected(r, s.hooks) {
+		if m.cfg.DeadHook && !r.givenUp && !slices.ContainsFunc(s.hooks, covers) && !m.protected(r, s) {
 			return fmt.Errorf("hook: %s is dead, but the hook has no effect", r.id)
 		}
 	}
@@ -87,16 +87,16 @@ func (m *model) checkHooks(s snapshot) error {
 
 // protected reports whether B14 forbids the hook of a rejected message, because its key from before the
 // middlewares is processed or accepted, or has run the hook. That key has no tenant.
-func (m *model) protected(r *record, hooks []hookRun) bool {
+func (m *model) protected(r *record, s snapshot) bool {
 	consumer := m.id(r).consumer
-	return m.cfg.Rejects && m.cfg.IdempotencyKeys && slices.ContainsFunc(r.keys, func(key string) bool {
+	return slices.Contains(s.rejected, r.id) && m.cfg.IdempotencyKeys && slices.ContainsFunc(r.keys, func(key string) bool {
 		accepted := func(other *record) bool {
 			return other != r && other.viaAccept && m.id(other).consumer == consumer && other.tenant == "" && slices.Contains(other.keys, key)
 		}
 		compensated := func(hook hookRun) bool {
 			return hook.committed && m.id(m.record(hook.dead.Metadata["id"])).consumer == consumer && hook.dead.Tenant == "" && hook.dead.IdempotencyKey == key
 		}
-		return key != "" && (m.covered[identity{consumer: consumer, key: key}] || slices.ContainsFunc(m.records, accepted) || slices.ContainsFunc(hooks, compensated))
+		return key != "" && (m.covered[identity{consumer: consumer, key: key}] || slices.ContainsFunc(m.records, accepted) || slices.ContainsFunc(s.hooks, compensated))
 	})
 }
 

@@ -41,6 +41,7 @@ type snapshot struct {
 	busy                bool // a delivery is in progress
 	runs                []run
 	hooks               []hookRun
+	rejected            []string       // by the middleware, at any time
 	failures            map[string]int // from Failing
 	output, deadLetters map[string]int
 	receipts            []int
@@ -86,7 +87,7 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 	snap.output, snap.deadLetters, snap.receipts = s.output.counts(), s.deadLetters.counts(), s.output.publishedReceipts()
 	s.app.mu.Lock()
 	defer s.app.mu.Unlock()
-	snap.runs, snap.hooks = slices.Clone(s.app.runs), slices.Clone(s.app.hooks)
+	snap.runs, snap.hooks, snap.rejected = slices.Clone(s.app.runs), slices.Clone(s.app.hooks), slices.Clone(s.app.rejected)
 	return snap, nil
 }
 
