@@ -3,6 +3,7 @@ package servicetest_test
 import (
 	"database/sql"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
@@ -56,6 +58,20 @@ func TestTemplateIsPreparedOnceAndCopiesAreIndependent(t *testing.T) {
 		require.NoError(t, err)
 	}
 	assert.Equal(t, 1, prepared)
+}
+
+// watermill-sql waits for every open transaction of its server, including those of other packages.
+func TestIsolatedCopyUsesAnotherServer(t *testing.T) {
+	testutil.Extended(t)
+	template := servicetest.Template{Prepare: (*sql.DB).Ping}
+	started := func(dsn string) (at time.Time) {
+		require.NoError(t, open(t, dsn).QueryRow("SELECT pg_postmaster_start_time()").Scan(&at))
+		return at
+	}
+	shared, isolated := started(template.Copy(t)), started(template.IsolatedCopy(t))
+	external, managed := os.LookupEnv(services.ExternalVariable)
+	assert.Equal(t, !managed || strings.Contains(external, "postgres"), isolated.Equal(shared), "only an external server is shared")
+	assert.True(t, isolated.Equal(started(template.IsolatedCopy(t))), "the package starts one server")
 }
 
 func TestAMQPURLAnswers(t *testing.T) {
