@@ -29,6 +29,7 @@ type reuseService struct {
 	inner   []message.HandlerMiddleware // applied by the next restart
 	handled chan string                 // the payload, followed by the header "order"
 	hooks   atomic.Int32
+	open    atomic.Int32 // deliveries without an ack or a nack
 
 	handlerFails, middlewareFails atomic.Bool
 }
@@ -43,6 +44,7 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 			require.NoError(t, s.Close())
 		}
 		s.bench, s.source = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...), make(fake.Subscriber)
+		s.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(s.track))
 		h := s.AddConsumerHandler("billing", "a", router.Configure(s.source, cfg), func(msg *message.Message) error {
 			if s.handlerFails.Load() {
 				return errors.New("declined")
@@ -68,6 +70,19 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 	return s
 }
 
+// track counts a delivery until it ends. A delivery still compares payloads after its result is visible in the tables.
+func (s *reuseService) track(msg *message.Message) {
+	s.open.Add(1)
+	go func() {
+		defer s.open.Add(-1)
+		select {
+		case <-msg.Acked():
+		case <-msg.Nacked():
+		case <-s.t.Context().Done():
+		}
+	}()
+}
+
 func (s *reuseService) send(payload, order string) {
 	msg := message.NewMessage("id", []byte(payload))
 	msg.Metadata.Set("order", order)
@@ -90,14 +105,14 @@ func (s *reuseService) retryFirst() {
 	s.apply(s.store.RetryNow, waiting[0].Seq)
 }
 
-// apply runs an operator's command, and waits until no message is due.
+// apply runs an operator's command, and waits until no message is due or being delivered.
 func (s *reuseService) apply(command func(context.Context, ...int64) (inboxstore.Changed, error), seq int64) {
 	_, err := command(s.t.Context(), seq)
 	require.NoError(s.t, err)
 	require.Eventually(s.t, func() bool {
 		var due int
 		err := s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`, time.Now().Add(time.Minute).UnixMicro()).Scan(&due)
-		return err == nil && due == 0
+		return err == nil && due == 0 && s.open.Load() == 0
 	}, wait, time.Millisecond)
 }
 
