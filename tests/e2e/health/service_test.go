@@ -55,6 +55,22 @@ func openMySQL(t *testing.T, dsn string) *sql.DB {
 	return db
 }
 
+const mysqlPassword = "Hunter-22"
+
+// newMySQLUser creates a user for one database. The detection of half-open connections examines all sessions of
+// the pool's user, so the statements of other tests would delay it.
+func newMySQLUser(t *testing.T, admin *sql.DB, database string) (name string) {
+	_, err := admin.Exec("CREATE USER " + database + " IDENTIFIED BY '" + mysqlPassword + "'")
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		_, err := admin.Exec("DROP USER " + database)
+		require.NoError(t, err)
+	})
+	_, err = admin.Exec("GRANT ALL ON " + database + ".* TO " + database)
+	require.NoError(t, err)
+	return database
+}
+
 func newService(t *testing.T, driver string, poolSize int) *service {
 	s, d := &service{}, dialect.Postgres
 	limited := func(db *sql.DB, opts ...uow.SQLOption) uow.Beginner {
@@ -91,7 +107,8 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		cfg, err := mysql.ParseDSN(dsn)
 		require.NoError(t, err)
 		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
-		b = limited(openMySQL(t, strings.Replace(dsn, cfg.Addr, s.proxy.address, 1)))
+		cfg.Addr, cfg.User, cfg.Passwd = s.proxy.address, newMySQLUser(t, s.admin, cfg.DBName), mysqlPassword
+		b = limited(openMySQL(t, cfg.FormatDSN()))
 	}
 	t.Cleanup(s.proxy.close)                        // before the pool, which waits for its connections
 	if driver == "pgbouncer" || driver == "mysql" { // the others are copies of a migrated database
