@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -179,15 +180,16 @@ func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest
 	if err := s.lockQueued(ctx, tx, c); err != nil {
 		return err
 	}
+	due, now := timeutil.DueMicros(r.due), c.now.UnixMicro()
 	for _, row := range c.queued() {
 		if row.state != recordPending {
 			continue
 		}
-		if _, err := tx.Exec(ctx, "reschedule", row.Seq, max(r.due.UnixMicro(), c.now.UnixMicro())); err != nil {
+		if _, err := tx.Exec(ctx, "reschedule", row.Seq, max(due, now)); err != nil {
 			return err
 		}
 	}
-	if r.due.After(c.now) {
+	if due > now {
 		return s.leaveBacklog(ctx, r.consumer, r.id)
 	}
 	return nil

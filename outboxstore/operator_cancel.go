@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -171,7 +172,7 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 		}
 		args := []any{lockTimeout(s.limits.lockWait), seq}
 		if !a.cancel {
-			args = append(args, a.due.UnixMicro(), nilIfEmpty(redelayEncoded(value(metadata), a.due)))
+			args = append(args, timeutil.DueMicros(a.due), nilIfEmpty(redelayEncoded(value(metadata), a.due)))
 		}
 		var changed *int64
 		if _, err := tx.Row(ctx, a.op(), args, &changed, new(string)); err != nil {
@@ -188,7 +189,7 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 // commit.
 func (s *Store) amended(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
 	if !a.cancel {
-		return s.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{a.due.UnixMicro()})
+		return s.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{timeutil.DueMicros(a.due)})
 	}
 	if _, err := tx.Exec(ctx, "mark", seq); err != nil || key == nil {
 		return err

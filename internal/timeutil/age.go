@@ -1,4 +1,4 @@
-// Package timeutil parses durations such as "7d" and provides interruptible sleeps.
+// Package timeutil parses durations such as "7d", converts due times, and provides interruptible sleeps.
 package timeutil
 
 import (

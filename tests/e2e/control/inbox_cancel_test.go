@@ -147,6 +147,26 @@ func TestF3_InboxChangeKeepsOrderAndWakes(t *testing.T) {
 	})
 }
 
+// SQLite's clock lags by up to a millisecond, and many rounds claim within that time.
+func TestF3_RescheduleToNowIsDueImmediately(t *testing.T) {
+	onEngines(t, func(t *testing.T, s stores) {
+		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		messages, _ := f.subscribe()
+		for i := range 30 {
+			later := outboxEnvelope(fmt.Sprint("m", i))
+			id := later.Message.UUID
+			later.DueAt = time.Now().Add(time.Hour)
+			o.add(later)
+			require.True(t, o.reschedule(t.Context(), id, time.Now()).InTime)
+			o.claim(id)
+
+			f.accept(id, "", time.Hour)
+			f.reschedule(t.Context(), id, time.Now(), true, inbox.StateAccepted)
+			f.process(messages, id)
+		}
+	}, "sqlite")
+}
+
 func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 	testutil.Extended(t)
 	run := func(t *testing.T, s stores) {
