@@ -41,7 +41,7 @@ func newMeter(root string) (*meter, error) {
 
 // run runs a "go test" command, and adds its CPU time.
 func (m *meter) run(cmd *exec.Cmd) error {
-	dir, err := os.MkdirTemp("", "gotest")
+	dir, err := os.MkdirTemp(os.Getenv("GOTMPDIR"), "gotest") // the services runner removes GOTMPDIR even after Ctrl-C
 	if err != nil {
 		return err
 	}

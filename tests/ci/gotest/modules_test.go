@@ -47,7 +47,7 @@ func TestEveryPackageIsInATier(t *testing.T) {
 	list.Env = append(os.Environ(), "GOWORK=")
 	out, err := list.Output()
 	require.NoError(t, err)
-	assert.ElementsMatch(t, strings.Fields(string(out)), pathsOf(t, plan{only: coreInCI.only}, extended, plan{only: releaseOnly}), ".ci/run runs no package twice")
+	assert.ElementsMatch(t, strings.Fields(string(out)), pathsOf(t, plan{only: coreInCI.only}, extended, plan{only: releaseOnly}), ".ci/run runs no whole package twice")
 	assert.Subset(t, pathsOf(t, preRelease), pathsOf(t, plan{only: releaseOnly}))
 }
 
@@ -123,6 +123,25 @@ func TestPackagesThatNeedAServerAreNeverCached(t *testing.T) {
 	}
 	assert.True(t, found.builds[library+"/middleware"].cached)
 	assert.True(t, found.builds[library+"/tests/e2e/patterns"].cached)
+}
+
+// Go's cache does not track the files outside a module, so a test that reads them could report a stale result.
+func TestCachedTestsOfNestedModulesReadNoOutsideFile(t *testing.T) {
+	t.Setenv("WATERMILL_INBOX_KAFKA_BROKERS", "")
+	found, err := plan{}.list("../../..")
+	require.NoError(t, err)
+	readers := map[string][]string{}
+	for _, file := range found.files {
+		for function := range strings.SplitSeq(string(file.source), "\nfunc ") {
+			if name, _, _ := strings.Cut(function, "("); selfContained(file.dir) && strings.Contains(function, `"..`) {
+				readers[file.dir] = append(readers[file.dir], name)
+			}
+		}
+	}
+	require.NotEmpty(t, readers)
+	for dir, names := range readers {
+		assert.Subset(t, repositoryTests[dir], names, dir)
+	}
 }
 
 func TestOnlyRepeatedPackagesAreOmitted(t *testing.T) {

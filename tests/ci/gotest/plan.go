@@ -35,7 +35,8 @@ var (
 		"tests/e2e/rabbitmq": {"TestA19_C6_RabbitMQRestartsUnderLoad", "TestC6_MessageOverTheBrokersBound"},
 	}
 	// repositoryTests lists the tests that read the manual or the sources, in slow packages that Go can cache. .ci/run runs them
-	// separately, because the files of a new clone have new modification times, which would invalidate the whole package's result.
+	// separately and uncached. A file in the module would invalidate the package's result in every new clone, because of its
+	// modification time. A file outside the module would never invalidate it.
 	repositoryTests = map[string][]string{
 		"router":             {"TestDocumentedRouterDefaults"},
 		"router/routertest":  {"TestPackageRegistersNoDriver"},
@@ -51,7 +52,7 @@ var (
 		"tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/ci/gotest",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
-	// It makes them three to four times as expensive, and other packages run the same library code with it.
+	// The race detector makes them three to four times as expensive, and other packages run the same library code with it.
 	raceBeforeRelease = []string{"cmd/watermill-inbox", "tests/e2e/lifecycle", "tests/e2e/retries", "tests/storetest"}
 )
 
