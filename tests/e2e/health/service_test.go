@@ -57,9 +57,9 @@ func openMySQL(t *testing.T, dsn string) *sql.DB {
 
 const mysqlPassword = "Hunter-22"
 
-// newMySQLUser creates a user for one database. The detection of half-open connections examines all sessions of
-// the pool's user, so the statements of other tests would delay it.
-func newMySQLUser(t *testing.T, admin *sql.DB, database string) (name string) {
+// createMySQLUser creates a user with the name of its database. The detection of half-open connections examines
+// all sessions of the pool's user, so the statements of other tests would delay it.
+func createMySQLUser(t *testing.T, admin *sql.DB, database string) {
 	_, err := admin.Exec("CREATE USER " + database + " IDENTIFIED BY '" + mysqlPassword + "'")
 	require.NoError(t, err)
 	t.Cleanup(func() {
@@ -68,7 +68,6 @@ func newMySQLUser(t *testing.T, admin *sql.DB, database string) (name string) {
 	})
 	_, err = admin.Exec("GRANT ALL ON " + database + ".* TO " + database)
 	require.NoError(t, err)
-	return database
 }
 
 func newService(t *testing.T, driver string, poolSize int) *service {
@@ -107,7 +106,8 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		cfg, err := mysql.ParseDSN(dsn)
 		require.NoError(t, err)
 		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
-		cfg.Addr, cfg.User, cfg.Passwd = s.proxy.address, newMySQLUser(t, s.admin, cfg.DBName), mysqlPassword
+		createMySQLUser(t, s.admin, cfg.DBName)
+		cfg.Addr, cfg.User, cfg.Passwd = s.proxy.address, cfg.DBName, mysqlPassword
 		b = limited(openMySQL(t, cfg.FormatDSN()))
 	}
 	t.Cleanup(s.proxy.close)                        // before the pool, which waits for its connections
