@@ -104,7 +104,7 @@ test-extended: ## Add the race detector, other drivers, MariaDB, Kafka, costs an
 	@$(WITH_SERVICES) -only postgres,rabbitmq,pgbouncer,mariadb -- $(GOTEST) -tier extended -- -parallel 3 $(RACE) $(TEST_FLAGS)
 
 .PHONY: test-release
-test-release: ## Test the browser, installation, the release script, other brokers, the benchmark and seeded faults
+test-release: ## Test the browser, installation, the release script, other brokers, the benchmark, seeded faults and restarts; adds the race detector to more packages
 	@echo "make test-release: starts temporary Postgres, RabbitMQ, PgBouncer, Redis and MariaDB servers, and Chromium. As root, it installs missing ones with apt-get."
 	@[ "$$EUID" = 0 ] || command -v chromium chromium-browser google-chrome >/dev/null || \
 	  { echo "Chromium is missing. Run: sudo apt-get install chromium fonts-dejavu-core" >&2; exit 1; }

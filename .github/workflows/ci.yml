@@ -27,7 +27,7 @@ jobs:
         with:
           go-version-file: go.work
       - run: .ci/run
-      # .ci/run tests most of the library's packages with their oldest dependencies. make test uses the workspace's versions.
+      # .ci/run tests most of the library's packages with their oldest dependencies, and does not shuffle cached packages.
       - run: make test test-release
         if: ${{ github.event_name != 'pull_request' }}
         env:
