@@ -21,11 +21,16 @@ type plan struct {
 var (
 	// coreOnly lists the packages that do not need the race detector, and in which -short leaves out no test.
 	coreOnly = []string{"examples/checkout", "examples/console", "examples/cqrs", "examples/kafka", "examples/orm", "tests/docs"}
-	// extendedOnly lists the packages that test costs, compatibility, the models, MariaDB and Kafka,
-	// and those that repeat a feature with another version of watermill-sql or in the demo.
+	// extendedOnly lists the packages that make test leaves to .ci/run.
 	extendedOnly = []string{
-		"tests/compat", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/kafka", "tests/e2e/lifecycle", "tests/e2e/mysql", "tests/e2e/patterns",
-		"uow/wmsqlv4", "examples/orders",
+		// costs, compatibility and the models
+		"tests/compat", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/patterns",
+		// MariaDB, Kafka, and other drivers and versions
+		"tests/e2e/mysql", "tests/e2e/kafka", "router/kafka", "router/rabbitmq/amqpv3", "uow/pgxuow", "uow/wmsqlv4",
+		// features that other packages also test, here in compiled programs
+		"examples/orders", "tests/e2e/cli",
+		// the test tools themselves
+		"tests/ci/gotest", "tests/services", "tests/services/run", "tests/services/servicetest",
 	}
 	releaseOnly = []string{"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release"}
 	// releaseTests lists the tests that restart or reconfigure servers of their own, as the fault runner does.
