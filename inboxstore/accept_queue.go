@@ -148,7 +148,7 @@ func stored(ctx context.Context, store acceptor, consumer string) (Stored, time.
 
 // countRetrying counts the accepted messages that are retrying.
 func (s *Store) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
-	if !s.hasLifecycle() {
+	if !s.has("count_retrying") {
 		return 0, nil
 	}
 	err = s.read(ctx, func(ctx context.Context) error {

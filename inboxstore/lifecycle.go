@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -46,6 +47,26 @@ import (
 // A retry becomes redundant when another delivery processes the message, or when a concurrent
 // Accept takes its ID. A redundant retry is not listed, does not block its ordering key, and is
 // deleted when it is due.
+
+// transitions are the steps that depend on lifecycle.sql and retry.sql. New chooses the implementation:
+// [inPlace], or [byCopy] if the dialect lacks those files.
+type transitions interface {
+	findRetryingOrDead(context.Context, *record) (seq int64, dead bool, err error)
+	compare(context.Context, *record, textFunc) (ident.Verdict, error)
+	isNew(context.Context, *record) (bool, error)
+	isExcused(ctx context.Context, f inbox.Failure, opts callOptions, record func(increment int) (int, error)) (bool, error)
+
+	enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error
+	keepRemainder(ctx context.Context, r *record, wait time.Duration) error
+	reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error
+	buryFromBroker(ctx context.Context, held *claim, failed *record, text textFunc) error
+	buryRejected(context.Context, outboxstore.Rejection) error
+	giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error)
+	replay(ctx context.Context, seqs []int64) (consumers []string, err error)
+}
+
+// inPlace implements [transitions] by updating a message's row.
+type inPlace struct{ *Store }
 
 // Postpone schedules a delayed retry of a failed message. In the same transaction, it counts the
 // failure as [Store.Fail] does. It returns the number of failed deliveries and the delay until the
@@ -92,7 +113,7 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, backoff func(at
 			return s.recordAttempt(ctx, p.Key, p.Error, attempts, opts, text)
 		}
 		if held != nil {
-			err = s.reschedule(ctx, held, r, wait, text)
+			err = s.transitions.reschedule(ctx, held, r, wait, text)
 		} else {
 			if state, err := s.inboxState(ctx, p.Key.Consumer, p.Key.MessageID); err != nil || handled(state) {
 				return err // a message that is now processed or accepted needs no retry
@@ -115,10 +136,10 @@ func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, backoff func(at
 
 // insert puts a broker's message in the retry queue, or reschedules it if it is already there.
 func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text textFunc) error {
-	if _, err := s.compare(ctx, r, text); err != nil {
+	if _, err := s.transitions.compare(ctx, r, text); err != nil {
 		return err
 	}
-	return s.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
+	return s.transitions.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
 		r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey), wait.Microseconds(), nil, nil, nil)
 }
 
@@ -127,12 +148,8 @@ func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text 
 //   - A copy in the retry queue keeps its position but gets the new content, unless an operator has
 //     edited it.
 //   - A dead copy is deleted.
-func (s *Store) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
+func (s inPlace) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	content := r.content(text)
-	if !s.hasLifecycle() {
-		_, err := s.exec(ctx, statement, slices.Concat(content, args)...)
-		return err
-	}
 	replace := func(confirmed bool) error {
 		_, err := s.exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
 		return err
@@ -182,15 +199,20 @@ func (s *Store) deleteSuperseded(ctx context.Context, r *record) error {
 }
 
 // reschedule ends the lease of a failed delivery and makes its row due after wait.
-func (s *Store) reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
-	if held.retry && s.hasLifecycle() {
-		r, err := s.lockFailed(ctx, held, failed)
-		if err != nil {
-			return err
-		}
-		r.state = recordPending
-		return s.update(ctx, r, wait, text)
+func (s inPlace) reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
+	if !held.retry {
+		return s.postponeAgain(ctx, held, failed, wait, text)
 	}
+	r, err := s.lockFailed(ctx, held, failed)
+	if err != nil {
+		return err
+	}
+	r.state = recordPending
+	return s.update(ctx, r, wait, text)
+}
+
+// postponeAgain is like reschedule, but does not refine the row's key.
+func (s *Store) postponeAgain(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
 	return s.fenced(ctx, "postpone_again", held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 
@@ -270,9 +292,15 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 			return err
 		}
 		return s.deleteRetry(ctx, held.key)
-	case !s.hasLifecycle(), held == nil && !failed.origin.Broker:
+	case held == nil && !failed.origin.Broker:
 		return s.insertDead(ctx, failed, text)
-	case held != nil:
+	}
+	return s.transitions.buryFromBroker(ctx, held, failed, text)
+}
+
+// buryFromBroker marks a broker's message as dead. held is nil unless the retry queue has delivered it.
+func (s inPlace) buryFromBroker(ctx context.Context, held *claim, failed *record, text textFunc) error {
+	if held != nil {
 		r, err := s.lockFailed(ctx, held, failed)
 		if err != nil {
 			return err
@@ -298,10 +326,7 @@ func (s *Store) bury(ctx context.Context, held *claim, failed *record, text text
 
 // giveUp marks a message as dead and returns its consumer. The message must be retrying or be in
 // the retry queue, and must not be running. Otherwise giveUp returns [inbox.ErrInFlight].
-func (s *Store) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
-	if !s.hasLifecycle() {
-		return s.giveUpByCopy(ctx, seq, text)
-	}
+func (s inPlace) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
 	r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
 	if err != nil {
 		return "", err
@@ -342,10 +367,7 @@ func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err err
 
 // replay replays dead messages in the order of seqs. It returns the consumer of each replayed
 // message.
-func (s *Store) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
-	if !s.hasLifecycle() {
-		return s.replayAccepted(ctx, seqs...)
-	}
+func (s inPlace) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	var accepted []int64 // consecutive accepted messages are replayed together
 	flush := func() error {
 		replayed, err := s.replayAccepted(ctx, accepted...)

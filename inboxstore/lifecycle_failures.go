@@ -53,7 +53,7 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, opts callOptions, tex
 		}, &attempts)
 		return attempts, err
 	}
-	excused, err := s.isExcused(ctx, f, opts, record)
+	excused, err := s.transitions.isExcused(ctx, f, opts, record)
 	if excused && f.Counted {
 		_, err = s.exec(ctx, "uncount", f.Consumer, f.MessageID)
 	}
@@ -73,8 +73,8 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, opts callOptions, tex
 // isExcused reports whether the current failure came too soon after the message's first failure to
 // count as an attempt. opts.Grace and opts.Earliest define how soon that is. isExcused calls
 // record(0), which returns the attempt count without incrementing it.
-func (s *Store) isExcused(ctx context.Context, f inbox.Failure, opts callOptions, record func(increment int) (int, error)) (bool, error) {
-	if opts.Grace <= 0 && opts.Earliest == nil || !s.hasLifecycle() {
+func (s inPlace) isExcused(ctx context.Context, f inbox.Failure, opts callOptions, record func(increment int) (int, error)) (bool, error) {
+	if opts.Grace <= 0 && opts.Earliest == nil {
 		return false, nil
 	}
 	var age int64

@@ -65,8 +65,8 @@ func (r *record) inheritKey(known *record) {
 // compare is like [record.compare], and also calls [record.inheritKey]. If no row has the ID of r,
 // it inserts one and then compares the row that exists, because a concurrent transaction may have
 // inserted the ID first.
-func (s *Store) compare(ctx context.Context, r *record, text textFunc) (ident.Verdict, error) {
-	if !s.hasLifecycle() || r.direct {
+func (s inPlace) compare(ctx context.Context, r *record, text textFunc) (ident.Verdict, error) {
+	if r.direct {
 		return ident.Replace, nil
 	}
 	known, err := s.readKnown(ctx, r)
@@ -76,7 +76,7 @@ func (s *Store) compare(ctx context.Context, r *record, text textFunc) (ident.Ve
 			known, err = s.readKnown(ctx, r) // nil if the message has been processed in the meantime
 		}
 	}
-	if err != nil {
+	if err != nil || known == nil {
 		return ident.Replace, err
 	}
 	verdict, err := r.compare(known)
@@ -84,6 +84,12 @@ func (s *Store) compare(ctx context.Context, r *record, text textFunc) (ident.Ve
 		r.inheritKey(known)
 	}
 	return verdict, err
+}
+
+// isNew reports whether the store lacks a retrying or dead row with the content of r.
+func (s inPlace) isNew(ctx context.Context, r *record) (bool, error) {
+	known, err := s.readKnown(ctx, r)
+	return !r.isUnchanged(known), err
 }
 
 type copyReader = ident.CopyReader
@@ -121,7 +127,7 @@ func (s *Store) deleteMoved(ctx context.Context, consumer, id string) error {
 		return nil
 	}
 	r := &record{queue: rowformat.RetryQueue(consumer), key: inbox.Key{Consumer: consumer, MessageID: id}}
-	seq, dead, err := s.findRetryingOrDead(ctx, r)
+	seq, dead, err := s.transitions.findRetryingOrDead(ctx, r)
 	if err != nil || seq == 0 {
 		return cmp.Or(err, inbox.ErrInFlight)
 	}
@@ -137,7 +143,7 @@ func (s *Store) deleteMoved(ctx context.Context, consumer, id string) error {
 // readKnown returns the retrying or dead message with the ID of r, or nil.
 func (s *Store) readKnown(ctx context.Context, r *record) (*record, error) {
 	for range 2 { // a retrying row can become dead between the two statements
-		seq, dead, err := s.findRetryingOrDead(ctx, r)
+		seq, dead, err := s.transitions.findRetryingOrDead(ctx, r)
 		if err != nil || seq == 0 {
 			return nil, err
 		}
@@ -150,10 +156,7 @@ func (s *Store) readKnown(ctx context.Context, r *record) (*record, error) {
 
 // findRetryingOrDead returns the sequence number of the retrying or dead row that has the message
 // ID of r, or 0 if there is none.
-func (s *Store) findRetryingOrDead(ctx context.Context, r *record) (seq int64, dead bool, err error) {
-	if !s.hasLifecycle() {
-		return 0, false, nil
-	}
+func (s inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64, dead bool, err error) {
 	seq, state, err := s.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil || state != "" {
 		return seq, false, err

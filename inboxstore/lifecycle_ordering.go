@@ -77,7 +77,7 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 
 func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, text textFunc) (kept, hasCopy bool, err error) {
 	if how.KeepStored {
-		if seq, _, err := s.findRetryingOrDead(ctx, r); err != nil || seq != 0 {
+		if seq, _, err := s.transitions.findRetryingOrDead(ctx, r); err != nil || seq != 0 {
 			return err == nil, false, err
 		}
 	}
@@ -90,8 +90,8 @@ func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, tex
 	if err != nil || head == "" && !how.Force {
 		return false, false, err
 	}
-	if how.Check && s.hasLifecycle() {
-		if known, err := s.readKnown(ctx, r); err != nil || !r.isUnchanged(known) {
+	if how.Check {
+		if isNew, err := s.transitions.isNew(ctx, r); err != nil || isNew {
 			return false, false, cmp.Or(err, delivery.ErrBlocked)
 		}
 	}
@@ -103,7 +103,7 @@ func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, tex
 	case how.Refuse:
 		return false, false, delivery.ErrBlocked
 	}
-	verdict, err := s.compare(ctx, r, text)
+	verdict, err := s.transitions.compare(ctx, r, text)
 	if err != nil {
 		return false, false, err
 	}
@@ -115,7 +115,7 @@ func (s *Store) block(ctx context.Context, r *record, how delivery.Queueing, tex
 	if verdict == ident.Keep {
 		return true, false, s.deleteSuperseded(ctx, r)
 	}
-	return true, false, s.enqueue(ctx, r, text, "behind", r.keyColumns()...)
+	return true, false, s.transitions.enqueue(ctx, r, text, "behind", r.keyColumns()...)
 }
 
 // yieldsToRedelivery reports whether a redelivery may run instead of the stored message, which may be

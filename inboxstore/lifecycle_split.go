@@ -43,11 +43,12 @@ func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error
 }
 
 func (p sqlParts) KeepRemainder(ctx context.Context, postponed inbox.Postponed, details delivery.Details, wait time.Duration) error {
-	s, r := p.store, newRecord(postponed, callOptions{Details: details})
-	if !s.hasLifecycle() {
-		return nil
-	}
+	r := newRecord(postponed, callOptions{Details: details})
 	r.fail(postponed.Error, 0)
+	return p.store.transitions.keepRemainder(ctx, r, wait)
+}
+
+func (s inPlace) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
 	return s.writeNested(ctx, func(ctx context.Context, text textFunc) error { return s.insert(ctx, r, wait, text) })
 }
 

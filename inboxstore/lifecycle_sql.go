@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"encoding/json"
 	"time"
 
@@ -54,10 +53,6 @@ func (s *Store) writeNested(ctx context.Context, fn func(ctx context.Context, te
 		})
 	})
 }
-
-// hasLifecycle reports whether the dialect has lifecycle.sql and retry.sql. A custom dialect that
-// was copied before these files existed lacks them.
-func (s *Store) hasLifecycle() bool { return s.has("lock_record") && s.has("postpone") }
 
 func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
 	_, err = s.row(ctx, "find_record", []any{queue, id}, &seq, &state)
@@ -154,10 +149,6 @@ func seqList(seqs ...int64) string {
 	return string(list)
 }
 
-// A custom dialect without lifecycle.sql cannot turn a row of the retry queue into a dead row in
-// place. The functions below insert a new dead row and delete the old row instead. The new
-// row has no ordering key, and a replay treats it as if Accept had stored it.
-
 // insertDead stores a message as dead in a new row, and deletes its row in the retry queue, if any.
 // It is used for dialects without lifecycle.sql and, on any dialect, when the application calls
 // Bury itself rather than through the middlewares.
@@ -173,41 +164,4 @@ func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error 
 		return err
 	}
 	return s.deleteRetry(ctx, key)
-}
-
-// giveUpByCopy implements Store.giveUp for dialects without lifecycle.sql.
-func (s *Store) giveUpByCopy(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
-	if !s.has("give_up") {
-		return "", inbox.ErrInFlight
-	}
-	var (
-		r                   record
-		payload             []byte
-		metadata, cause     string
-		contentType, source *string
-		occurred            storage.Time
-	)
-	found, err := s.row(ctx, "give_up", []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
-		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)
-	if err != nil || !found {
-		return "", cmp.Or(err, inbox.ErrInFlight)
-	}
-	r.key.Consumer = rowformat.Consumer(r.queue)
-	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
-	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
-	consumer, id := r.key.Consumer, r.key.MessageID
-	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
-		if _, err := s.exec(ctx, "unstage", consumer, id); err != nil {
-			return "", err
-		}
-	}
-	if err := s.insertDead(ctx, &r, text); err != nil {
-		return "", err
-	}
-	occurredAt := sql.NullInt64{Int64: occurred.UTC().UnixMicro(), Valid: !occurred.UTC().IsZero()}
-	if err := s.execIfDefined(ctx, "describe_dead", consumer, id, contentType, source, occurredAt); err != nil {
-		return "", err
-	}
-	_, err = s.exec(ctx, "forget", consumer, id)
-	return consumer, err
 }

@@ -87,7 +87,7 @@ func (m *Memory) failRetry(held *claim, failed *record) (*memoryRetry, error) {
 }
 
 // enqueue appends a record to the retry queue. If the queue already has the message, that entry
-// keeps its position and may get the new content; see Store.enqueue. The caller holds the lock.
+// keeps its position and may get the new content; see inPlace.enqueue. The caller holds the lock.
 func (m *Memory) enqueue(r *record) *memoryRetry {
 	id := identities(r.key)[0]
 	delete(m.dead, id)

@@ -174,7 +174,7 @@ func untilStable(try func() error) (err error) {
 
 // readCopies reads a message's rows and their marks, without locks.
 func (s *Store) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*copies, error) {
-	if !s.has("find_message") || !s.hasLifecycle() {
+	if _, current := s.transitions.(inPlace); !current || !s.has("find_message") {
 		return nil, fmt.Errorf("dialect %s needs find.sql, lifecycle.sql and retry.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	rows, err := s.facts(ctx, id)

@@ -150,7 +150,9 @@ func scanDead(scan func(...any) error) (row DeadRow, err error) {
 // them. Each message gets a full set of attempts and is placed last among the messages with its
 // ordering key. A message that is no longer dead, or is a known duplicate, is not changed.
 func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, consumers, err := s.operateDead(ctx, seqs, s.replay)
+	changed, consumers, err := s.operateDead(ctx, seqs, func(ctx context.Context, seqs []int64) ([]string, error) {
+		return s.transitions.replay(ctx, seqs)
+	})
 	s.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
@@ -331,7 +333,7 @@ func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error
 		if err := s.edit(ctx, seq, m, text); err != nil {
 			return err
 		}
-		if consumers, err = s.replay(ctx, []int64{seq}); err == nil && len(consumers) == 0 {
+		if consumers, err = s.transitions.replay(ctx, []int64{seq}); err == nil && len(consumers) == 0 {
 			err = errNotReplayable
 		}
 		return err

@@ -140,7 +140,7 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	for _, seq := range seqs { // one transaction each, so that a locked message does not affect the others
 		var consumer string
 		err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-			consumer, err = s.giveUp(ctx, seq, text)
+			consumer, err = s.transitions.giveUp(ctx, seq, text)
 			return err
 		})
 		switch {

@@ -31,6 +31,7 @@ const DefaultLockWait = 5 * time.Second
 type Store struct {
 	work        *uow.UnitOfWork
 	sql         dialect.Queries
+	transitions transitions
 	planner     *queryplan.Planner
 	lockWait    time.Duration
 	maxPayload  int
@@ -72,6 +73,7 @@ func MaxPayload(bytes int) Option { return func(s *Store) { s.maxPayload = bytes
 // used.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s := &Store{work: work, lockWait: DefaultLockWait, maxPayload: outboxstore.DefaultMaxPayload}
+	s.transitions = byCopy{s}
 	for _, opt := range opts {
 		opt(s)
 	}
@@ -83,6 +85,9 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s.partStoreSource = s.parts
 	var err error
 	s.sql, err = load(work.Dialect())
+	if s.has("lock_record") && s.has("postpone") {
+		s.transitions = inPlace{s}
+	}
 	s.configErr = errors.Join(err, s.openQueues())
 	return s
 }

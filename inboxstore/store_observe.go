@@ -139,7 +139,7 @@ func (s *Store) backlogOf(ctx context.Context, consumer string) (byTopic []Backl
 	if leased {
 		rest.Stalled = 0
 	}
-	if rest.Pending+rest.Dead > 0 && s.hasLifecycle() {
+	if rest.Pending+rest.Dead > 0 && s.has("count_by_topic") {
 		err = s.read(ctx, func(ctx context.Context) error {
 			byTopic = nil
 			return s.each(ctx, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan func(...any) error) error {

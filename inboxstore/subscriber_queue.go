@@ -183,8 +183,8 @@ func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.R
 	for _, r := range rejections {
 		if r.Allowed == 1 {
 			err := errors.ErrUnsupported
-			if store != nil && store.hasLifecycle() {
-				err = store.buryRejected(ctx, r)
+			if store != nil {
+				err = store.transitions.buryRejected(ctx, r)
 			}
 			if err == nil {
 				continue
@@ -198,7 +198,7 @@ func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.R
 
 // buryRejected marks the stored message that rejection refers to as dead. If the row is a delayed
 // retry and another delivery has already processed the message, it deletes the row instead.
-func (s *Store) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
+func (s inPlace) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
 	return s.write(ctx, func(ctx context.Context, text textFunc) error {
 		r, err := s.lock(ctx, rejection.Lease)
 		if err != nil {
