@@ -168,6 +168,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/rowformat
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/identity
+            - github.com/watermill-inbox/watermill-inbox/internal/rewriting
             - github.com/watermill-inbox/watermill-inbox/internal/pipeline
             - github.com/watermill-inbox/watermill-inbox/internal/testhook
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil

@@ -59,6 +59,7 @@ func (r *lookupResult) rulesOut(l lookupCall) bool {
 // findLaneShared is findLane for Behind. unaffected is set if the shared query has ruled out all rows
 // that can affect the message, including its own stored copy.
 func (s *Store) findLaneShared(ctx context.Context, p *inbox.Postponed, details *delivery.Details) (head string, unaffected bool, err error) {
+	var lane delivery.Lane
 	d := delivery.In(ctx)
 	l, ok := newLookupCall(p, details)
 	// Outside a router, the context of each call may select another database.
@@ -75,26 +76,23 @@ func (s *Store) findLaneShared(ctx context.Context, p *inbox.Postponed, details 
 				if l.id != "" {
 					return s.findStored(ctx, g)
 				}
-				head, err = s.findLane(ctx, p, *details) // also one query, but with a complete result
+				lane, err = s.findLane(ctx, p, *details) // also one query, but with a complete result
 				ranOwn = true
 				return nil
 			})
 			if ranOwn {
-				return head, false, err
+				return lane.Head, false, err
 			}
 		}
 		if !g.wait(ctx) {
 			return "", false, ctx.Err()
 		}
 		if g.result.rulesOut(l) {
-			if lane := details.Queueing.Lane; lane != nil {
-				*lane = delivery.Lane{Empty: true}
-			}
 			return "", true, nil
 		}
 	}
-	head, err = s.findLane(ctx, p, *details)
-	return head, false, err
+	lane, err = s.findLane(ctx, p, *details)
+	return lane.Head, false, err
 }
 
 // findStored runs the shared query. It returns nil on failure, and leaves it to each call's own

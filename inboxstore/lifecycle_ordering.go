@@ -32,19 +32,6 @@ func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bo
 	if how.OnlyAhead && !s.has("find_stored") { // a custom dialect would need a transaction per message
 		how.KeepIdentical = false
 	}
-	if how.Blocked != nil {
-		*how.Blocked = func(ctx context.Context) bool {
-			head, _ := s.peekHead(ctx, p)
-			return head != ""
-		}
-	}
-	if how.Summarize != nil && s.has("summarize_stored") {
-		summary := s.summarize(ctx, p.Key.Consumer)
-		how.Summarize(summary)
-		if l, ok := newLookupCall(&p, &opts.Details); ok && summary.RulesOut(l.id, l.keys[:]...) {
-			return false, false, nil
-		}
-	}
 	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
 	if err != nil {
 		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
@@ -159,37 +146,32 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 //
 // A message leaves a paused backlog when later messages may overtake it; see [rowformat.BacklogKey].
 
-// findLane returns the ID of the first unfinished message that p must wait for, or "". It changes the
-// ordering key of p if the topic's keys are merged. The usual case takes one round trip.
-func (s *Store) findLane(ctx context.Context, p *inbox.Postponed, details delivery.Details) (head string, err error) {
+// findLane returns the messages that p must wait for. It changes the ordering key of p if the topic's keys
+// are merged. The usual case takes one round trip.
+func (s *Store) findLane(ctx context.Context, p *inbox.Postponed, details delivery.Details) (lane delivery.Lane, err error) {
 	if details.RecordKeys.Record != "" && s.has("topic_head") {
 		own := p.OrderingKey
-		head, err = s.findRecordLane(ctx, p, details.RecordKeys)
-		if lane := details.Queueing.Lane; lane != nil && err == nil {
-			*lane = delivery.Lane{Empty: head == "", Merged: p.OrderingKey != own && own == details.RecordKeys.Record}
-		}
-		return head, err
+		lane.Head, err = s.findRecordLane(ctx, p, details.RecordKeys)
+		lane.Merged = p.OrderingKey != own && own == details.RecordKeys.Record
+		return lane, err
 	}
-	queue, topic, merge := rowformat.RetryQueue(p.Key.Consumer), storedTopic(p.Topic), false
+	queue, topic := rowformat.RetryQueue(p.Key.Consumer), storedTopic(p.Topic)
 	if details.TopicKey != "" && s.has("topic_head") && s.has("merge_keys") {
-		err = s.peekRow(ctx, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &head, &merge)
+		err = s.peekRow(ctx, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &lane.Head, &lane.Merged)
 	} else {
-		err = s.peekRow(ctx, "postponed", []any{queue, p.OrderingKey}, &head)
+		err = s.peekRow(ctx, "postponed", []any{queue, p.OrderingKey}, &lane.Head)
 	}
-	if err == nil && merge {
-		p.OrderingKey, head = details.TopicKey, ""
+	if err == nil && lane.Merged {
+		p.OrderingKey, lane.Head = details.TopicKey, ""
 		err = s.own(ctx, func(ctx context.Context) error {
 			if _, err := s.exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
 				return err
 			}
-			_, err := s.row(ctx, "postponed", []any{queue, details.TopicKey}, &head)
+			_, err := s.row(ctx, "postponed", []any{queue, details.TopicKey}, &lane.Head)
 			return err
 		})
 	}
-	if lane := details.Queueing.Lane; lane != nil && err == nil {
-		*lane = delivery.Lane{Empty: head == "", Merged: merge}
-	}
-	return head, err
+	return lane, err
 }
 
 // findRecordLane is findLane for a message whose ordering key is one of keys.
@@ -212,9 +194,23 @@ func (s *Store) findRecordLane(ctx context.Context, p *inbox.Postponed, keys del
 // errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
 var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
 
-// laneFinder is the part of a *Store or a *Memory that merges ordering keys.
-type laneFinder interface {
-	findLane(context.Context, *inbox.Postponed, delivery.Details) (head string, err error)
+type lanesSource = delivery.LanesSource
+
+// sqlLanes implements [delivery.Lanes] for a Store.
+type sqlLanes struct{ store *Store }
+
+func (l sqlLanes) Lane(ctx context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
+	if !l.store.has("postponed") {
+		return delivery.Lane{}, l.store.Validate()
+	}
+	return l.store.findLane(ctx, &p, details)
+}
+
+func (l sqlLanes) Summarize(ctx context.Context, consumer string) delivery.Summary {
+	if !l.store.has("summarize_stored") {
+		return delivery.Summary{}
+	}
+	return l.store.summarize(ctx, consumer)
 }
 
 // requireFirst merges the topic's keys before a message's first delivery from the retry queue. The
@@ -223,13 +219,11 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 	if !held.retry || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
 		return nil
 	}
-	var lane delivery.Lane
 	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
-	details := delivery.Details{TopicKey: topicKey, Queueing: delivery.Queueing{Lane: &lane}}
-	switch head, err := held.store.lifecycle().(laneFinder).findLane(ctx, &p, details); {
+	switch lane, err := delivery.LanesOf(held.store.lifecycle()).Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
 	case err != nil:
 		return outboxstore.Rejected(err)
-	case lane.Merged && head != held.key.MessageID:
+	case lane.Merged && lane.Head != held.key.MessageID:
 		return errNotFirst
 	}
 	return nil

@@ -78,6 +78,14 @@ func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, err
 	return r, nil
 }
 
+func (s *Store) neverFailed(ctx context.Context, held *claim) bool {
+	var r *record
+	return s.has("lock_record") && s.own(ctx, func(ctx context.Context) (err error) {
+		r, err = s.lock(ctx, held.lease)
+		return err
+	}) == nil && !r.lastError.Valid
+}
+
 // lockFailed locks and loads the row that a subscriber has leased. The returned record gets the
 // error and attempt count of the failed argument and, for a message from a broker, its tenant and
 // idempotency key. Nothing is written.

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -64,6 +65,7 @@ type Memory struct {
 	splitting  sync.Map // the consumers that memoryParts has marked
 	copyReader
 	partStoreSource
+	lanesSource
 }
 
 // identity is a message ID or an idempotency key, scoped to a consumer.
@@ -87,6 +89,7 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		lastAccepted: map[string]int64{}, retries: map[identity]*memoryRetry{},
 	}
 	m.copyReader, m.partStoreSource = m.readCopy, m.parts
+	m.lanesSource = func() delivery.Lanes { return memoryLanes{m} }
 	return m
 }
 

@@ -86,6 +86,13 @@ func (m *Memory) failRetry(held *claim, failed *record) (*memoryRetry, error) {
 	return r, nil
 }
 
+func (m *Memory) neverFailed(_ context.Context, held *claim) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.retries[identities(held.key)[0]]
+	return r != nil && r.receipt == held.lease.Receipt && !r.lastError.Valid
+}
+
 // enqueue appends a record to the retry queue. If the queue already has the message, that entry
 // keeps its position and may get the new content; see inPlace.enqueue. The caller holds the lock.
 func (m *Memory) enqueue(r *record) *memoryRetry {

@@ -19,13 +19,6 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 	}
 	opts := optionsOf(ctx)
 	how, id := opts.Queueing, identities(p.Key)[0]
-	if how.Blocked != nil {
-		*how.Blocked = func(context.Context) bool {
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			return m.head(p) != ""
-		}
-	}
 	defer wakeConsumer(m, p.Key.Consumer)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,18 +89,23 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	return nil
 }
 
-// findLane is like [Store.findLane].
-func (m *Memory) findLane(_ context.Context, p *inbox.Postponed, details delivery.Details) (head string, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mergeKeys(p, details)
-	return m.head(*p), nil
+// memoryLanes implements [delivery.Lanes] for a Memory.
+type memoryLanes struct{ memory *Memory }
+
+func (l memoryLanes) Lane(_ context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
+	l.memory.mu.Lock()
+	defer l.memory.mu.Unlock()
+	merged := l.memory.mergeKeys(&p, details)
+	return delivery.Lane{Head: l.memory.head(p), Merged: merged}, nil
 }
 
-// mergeKeys implements findLane. The caller holds the lock.
-func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) {
+// Summarize reads nothing, because a Memory has no query to save.
+func (memoryLanes) Summarize(context.Context, string) delivery.Summary { return delivery.Summary{} }
+
+// mergeKeys changes ordering keys as [Store.findLane] does, and reports whether p has a merged key. The caller
+// holds the lock.
+func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge bool) {
 	var keyed []*memoryRetry
-	merge := false
 	if details.TopicKey != "" {
 		for _, r := range m.retriesOf(p.Key.Consumer) {
 			if r.orderingKey != "" && r.topic == storedTopic(p.Topic) {
@@ -129,9 +127,7 @@ func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) {
 			merge, p.OrderingKey = p.OrderingKey != keys.Partition, keys.Partition
 		}
 	}
-	if lane := details.Queueing.Lane; lane != nil {
-		*lane = delivery.Lane{Empty: m.head(*p) == "", Merged: merge}
-	}
+	return merge
 }
 
 // hasRetry reports whether the retry queue has a message of p's topic with the ordering key. The

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
@@ -50,6 +51,7 @@ type Store struct {
 	copyReader
 	copyMover
 	partStoreSource
+	lanesSource
 }
 
 // Option configures a [Store].
@@ -82,7 +84,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	}
 	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
 	s.purgeSQL, s.lagProbe, s.copyReader, s.copyMover = purge.NewSQL(work), s.purgeLag, s.readCopy, s.moveCopy
-	s.partStoreSource = s.parts
+	s.partStoreSource, s.lanesSource = s.parts, func() delivery.Lanes { return sqlLanes{s} }
 	var err error
 	s.sql, err = load(work.Dialect())
 	if s.has("lock_record") && s.has("postpone") {

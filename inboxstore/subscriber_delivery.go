@@ -148,7 +148,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
 		Stored:   &delivery.Stored{Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1},
 	}
-	held.state = state
+	held.state, state.Stored.OnlyWaited = state, held.onlyWaited
 	d.source.hold(held)
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
@@ -185,8 +185,8 @@ func (d *deliveries) awaitAck(ctx context.Context, msg *message.Message) (acked 
 }
 
 // acknowledged handles the ack of a message that the inbox delivered. If a middleware acked it
-// although the handler failed, the message is marked as dead. A nil result tells the caller to
-// complete the message: mark its row as processed or, in the retry queue, delete it.
+// although the handler failed, the message is marked as dead, unless it has only waited. A nil result
+// tells the caller to complete the message: mark its row as processed or, in the retry queue, delete it.
 func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row outboxstore.Claimed) error {
 	if held.isSettled() {
 		return nil
@@ -202,6 +202,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	store, key := d.source.store, held.key
 	var err error
 	switch {
+	case state.Stored.Dropped.Load():
+		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
 	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
 		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
 		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
@@ -254,6 +256,8 @@ var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed 
 type starter interface {
 	// start records that the delivery has started. It reports whether held is still the lease.
 	start(ctx context.Context, held *claim) (current bool, err error)
+	// neverFailed reports whether the leased row of the retry queue is known to have no last error.
+	neverFailed(ctx context.Context, held *claim) bool
 	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
 }
 

@@ -30,6 +30,9 @@ type claim struct {
 	ordered      bool        // the row has an ordering key
 	failedBefore bool        // an earlier delivery has failed
 
+	readHistory sync.Once // sets neverFailed
+	neverFailed bool
+
 	mu      sync.Mutex
 	open    int       // open transactions that have fenced the row (see Store.fence)
 	fences  int       // number of times that the row was fenced
@@ -40,6 +43,20 @@ type claim struct {
 
 // String identifies the row. It never includes the lease token.
 func (c *claim) String() string { return c.lease.String() }
+
+// onlyWaited implements [delivery.Stored.OnlyWaited]. A replay resets the failure count, so only the row's
+// last error shows whether the message has ever failed. If the row cannot be read, the result is false.
+func (c *claim) onlyWaited() bool {
+	if !c.retry || c.failedBefore {
+		return false
+	}
+	c.readHistory.Do(func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), settleTimeout)
+		defer cancel()
+		c.neverFailed = c.store.lifecycle().(starter).neverFailed(ctx, c)
+	})
+	return c.neverFailed
+}
 
 // claimOf returns the subscriber's lease in key.Claim, if that subscriber uses store or a store
 // with the same rows. It returns nil otherwise.

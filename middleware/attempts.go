@@ -3,10 +3,7 @@ package middleware
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -15,9 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/rewriting"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -91,355 +87,108 @@ const countTimeout = 30 * time.Second
 //
 // A message whose ID or idempotency key cannot be stored is dead immediately. An invalid ID is
 // replaced with a generated ID that begins with "invalid-". If a delivery fails but the message is
-// already processed, the delivery is acked as a duplicate. It is kept instead if a middleware may have
-// split the message, and only a part is processed.
+// already processed, the delivery is acked as a duplicate.
 func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware {
 	a := newAttempts(store, cfg)
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			defer msg.SetContext(msg.Context())
-			return a.newExecutor(msg, next, executorOptions{}).run()
-		}
+		return func(msg *message.Message) ([]*message.Message, error) { return a.Handle(msg, next) }
 	}
 }
 
-func init() {
-	pipeline.NewAttempts = func(store FailureStore, cfg AttemptsConfig) pipeline.Attempts { return newAttempts(store, cfg) }
+func init() { pipeline.NewAttempts = newPipelineAttempts }
+
+func newPipelineAttempts(store FailureStore, cfg AttemptsConfig, application pipeline.Application) pipeline.Attempts {
+	a := newAttempts(store, cfg)
+	a.application, a.ids.Final = &application, application.None
+	return a
 }
 
 func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
-	onlyUUID := cfg.MessageID == nil && cfg.IdempotencyKey == nil
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 	a := &attemptsStage{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
-	a.ids.Functions, a.ids.OnlyUUID, a.keepsPayloads = cfg.functions(), onlyUUID, logIDReused.Rejected(cfg.Logger)
+	a.ids.Functions, a.consumers = cfg.functions(), newConsumers(store, cfg)
 	a.backoffs.ends.Limit = maxBackoffs
 	// A broker redelivers failed messages in the same order.
 	a.backoffs.ends.EvictRandom, a.nacks.counts.EvictRandom, a.unacked.counts.EvictRandom = true, true, true
 	a.retryQueue, _ = unwrap.As[Postponer](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
-	a.readCopy, a.moveCopy = identity.ReaderOf(store), identity.MoverOf(store)
-	a.parts = identity.PartStoreOf(store)
+	a.lanes = delivery.LanesOf(store)
+	if logIDReused.Rejected(cfg.Logger) {
+		a.keeper = &payloadKeeper{readCopy: identity.ReaderOf(store), moveCopy: identity.MoverOf(store)}
+	}
 	return a
 }
 
 // attemptsStage is the state that the deliveries of one [Attempts] middleware share.
 type attemptsStage struct {
-	store      FailureStore
-	retryQueue Postponer // nil if the store is not a Postponer
-	duplicates Seer      // nil if the store is not a Seer
-	finder     finder    // nil if the store is not a finder
-	cfg        AttemptsConfig
-	metrics    *telemetry.Inbox
-	backoffs   backoffs
+	store       FailureStore
+	retryQueue  Postponer      // nil if the store is not a Postponer
+	duplicates  Seer           // nil if the store is not a Seer
+	finder      finder         // nil if the store is not a finder
+	lanes       delivery.Lanes // nil for a custom store
+	cfg         AttemptsConfig
+	application *pipeline.Application // nil outside a pipeline
+	metrics     *telemetry.Inbox
+	warned      sync.Map // see isFirst
+
+	ids       identity.Resolver
+	consumers *rewriting.Consumers // see seam
+	payloads  identity.Payloads
+	keeper    *payloadKeeper // nil without Config.Strict
+
 	// phantoms counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
 	// Package router makes this distinction before the messages reach Attempts.
-	phantoms              transport.EmptyCounter
-	ids                   identity.Resolver
-	payloads              identity.Payloads
-	readCopy              identity.CopyReader // nil for a custom store
-	moveCopy              identity.CopyMover  // also nil for the memory store
-	parts                 identity.PartStore  // nil for a custom store
-	markReads, markWrites throttle
-	// unconfirmed has the processed messages that Config.Strict keeps, because they may have further parts.
-	unconfirmed failureCounts
-	// reusedIDs has the consumers for which payloads has found a reused ID.
-	reusedIDs     sync.Map
-	ambiguousIDs  sync.Map // see warnOfAmbiguousID
-	keepsPayloads bool     // see delivery.Details
+	phantoms transport.EmptyCounter
 	// weakIsolation has the consumers whose dead hook has asked for a stricter level than it got.
 	weakIsolation sync.Map
-	// overdue has the failed messages whose ack came too late to reach the broker.
-	overdue overdueMessages
-	unacked failureCounts
-	nacks   failureCounts // the uncounted failures that handlers have caused
-	// rescues limits the concurrent calls of [executor.rescue], which stores a message that is near the
-	// broker's delivery limit. Storing all prefetched messages concurrently would exhaust the
-	// database's connections.
+	// rescues limits the concurrent calls of [queuer.force]. Storing all prefetched messages concurrently
+	// would exhaust the database's connections.
 	rescues chan struct{}
 
+	backoffs   backoffs
+	unacked    failureCounts
+	nacks      failureCounts // the uncounted failures that handlers have caused
 	unfinished timedDeliveries
+	overdue    overdueMessages
 	summaries  delivery.Summaries
 }
 
 // Handle implements [pipeline.Attempts].
 func (a *attemptsStage) Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
-	return a.newExecutor(msg, next, executorOptions{canProbe: true}).run()
+	return newExecutor(a, msg, next).run()
 }
 
 // StorePaused implements [pipeline.Attempts].
 func (a *attemptsStage) StorePaused(msg *message.Message, next message.HandlerFunc) bool {
 	defer msg.SetContext(msg.Context())
 	defer a.summaries.Invalidate()
-	return a.newExecutor(msg, next, executorOptions{canProbe: true, paused: true}).storePaused() == nil
+	return newExecutor(a, msg, next).queuer.storePaused()
 }
 
-type executorOptions struct {
-	canProbe bool // next keeps a probe from the handler
-	paused   bool // the message is stored instead of being handled
-}
-
-// executor runs one delivery in [Attempts].
-type executor struct {
-	*attemptsStage
-	executorOptions
-	ctx          context.Context
-	number       attemptContext // ctx points to it
-	msg          *message.Message
-	next         message.HandlerFunc
-	record       identity.Record   // as identified before the application's middlewares
-	entered      delivery.Snapshot // the message at that point
-	queuedID     string            // the ID under which queueIfBlocked looked the message up
-	rowID        string            // the ID under which the failed message was stored
-	lastProbe    *delivery.Probe   // nil if no probe has run
-	skipHook     bool              // see errDropped
-	spentHook    bool              // the dead hook is recorded without running; see buryMaybeProcessed
-	hasRemainder atomic.Bool       // keepRemainder has succeeded
-	policy       RetryPolicy
-	grace        time.Duration // see RetryPolicy.grace
-	holdUntil    time.Time
-	timed        *timedDelivery // nil without an ack deadline
-	// ordered is set if the subscription preserves the order through the retry queue; see
-	// [delivery.Hold]. The blocked field then reports whether the inbox still has an unprocessed
-	// message with this message's ordering key.
-	ordered bool
-	began   time.Time // set only if the message has an ordering key
-	blocked func(context.Context) bool
-}
-
-// newExecutor replaces the context of msg. The caller restores it.
-func (a *attemptsStage) newExecutor(msg *message.Message, next message.HandlerFunc, options executorOptions) *executor {
-	e := &executor{attemptsStage: a, executorOptions: options, msg: msg, next: next, record: a.ids.Enter(msg)}
-	e.record.Details.KeepPayloads = a.keepsPayloads && e.record.Delivery.Stored == nil
-	e.number.Context, e.number.executor = msg.Context(), e
-	e.ctx, e.entered = &e.number, delivery.Capture(msg)
-	msg.SetContext(e.ctx)
-	e.setPolicy()
-	e.holdUntil = e.holdLimit(cmp.Or(e.policy.Hold, defaultHold))
-	return e
-}
-
-// run handles the delivery. If an earlier message with the same ordering key is unprocessed, it
-// stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
-// again after a failure whose backoff ends during this delivery.
-func (e *executor) run() (_ []*message.Message, err error) {
-	defer func() {
-		err = e.finish(err)
-		if d := e.record.Delivery; !d.Hold.Arrived.IsZero() {
-			if outcome, _ := d.Outcome(); err != nil || outcome != delivery.Handled && outcome != delivery.Filtered {
-				e.summaries.Invalidate()
-			}
+// ReportAmbiguousID implements [pipeline.Attempts].
+func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if !a.ids.AmbiguousID(msg) {
+			return next(msg)
 		}
-	}()
-	if e.hasAckDeadline() {
-		if !e.awaitEarlier() {
-			return nil, errOverlap
+		consumer := a.cfg.Consumer(msg)
+		about := watermill.LogFields{"consumer": consumer}
+		if a.isFirst(identity.LogIDAmbiguous.Event, consumer) {
+			identity.LogIDAmbiguous.Log(a.cfg.Logger, about)
 		}
-		defer e.unfinished.remove(messageKey(e.record.Key), e.timed)
-	}
-	if e.rescue() {
-		return nil, nil
-	}
-	if kept, err := e.keepOverdue(); kept || err != nil {
-		return nil, err
-	}
-	kept, hasCopy, err := e.queueIfBlocked()
-	if kept || err != nil {
-		return nil, err
-	}
-	if !e.awaitBackoff() {
-		return nil, errHeld
-	}
-	for {
-		produced, err := e.deliver(hasCopy)
-		if !errors.Is(err, errDue) {
-			e.noteOverdue(err)
-			if err == nil {
-				e.unacked.forget(e.record.Key)
-			}
-			return produced, err
+		if err := identity.LogIDAmbiguous.Err(a.cfg.Logger, about); err != nil {
+			return nil, Permanent(err)
 		}
-		e.entered.Restore(e.msg)
+		return next(msg)
 	}
 }
 
-func (e *executor) setPolicy() {
-	p := RetryPolicy{CountBeforeStart: e.cfg.CountBeforeStart}
-	if e.cfg.Retry != nil {
-		p = e.cfg.Retry(e.msg)
-	}
-	e.grace = p.grace()
-	switch {
-	case p.MaxAttempts != 0:
-	case len(p.Pauses) > 0:
-		p.MaxAttempts = len(p.Pauses) + 1
-	default:
-		p.MaxAttempts = e.cfg.Max
-	}
-	if hold := e.record.Delivery.Hold; hold.Key != "" && !p.Aside && e.retryQueue != nil {
-		e.ordered = true
-		p.Aside, p.OrderingKey = !hold.Unacked, cmp.Or(p.OrderingKey, hold.Key)
-	}
-	if p.Aside && p.OrderingKey == "" && e.record.Delivery.Subscription == nil && e.slot() != nil { // package kafka without package router
-		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(e.ctx).Key))
-	}
-	e.policy = p
-	e.setOrderingKey()
-}
-
-// errDue tells run that a failed delivery has waited out its backoff in the process, so the
-// handler should run again.
-var errDue = errors.New("the message's retry is due")
-
-// deliver calls next once and acts on the result. hasCopy is true if the retry queue holds a copy of
-// this message that blocks later messages with the same ordering key. That copy is deleted if next
-// succeeds.
-func (e *executor) deliver(hasCopy bool) ([]*message.Message, error) {
-	begun, ok, err := e.begin()
-	if !ok {
-		return nil, err
-	}
-	d := e.record.Delivery
-	d.Report(delivery.Unknown, nil)
-	next := e.next
-	if d.Stored != nil {
-		next = e.keepingRemainder(next)
-	}
-	sighting, produced, err := e.runSighted(next)
-	e.msg.SetContext(e.ctx)
-	e.observe(d)
-	if err != nil {
-		return nil, e.afterFailure(sighting, err, begun)
-	}
-	if outcome, _ := d.Outcome(); outcome == delivery.Unknown && (e.record.Details.Probed || d.Probed.Load()) {
-		return nil, e.markDroppedDead()
-	}
-	switch outcome, swallowed := d.Outcome(); {
-	case outcome == delivery.Unknown && d.HasInbox:
-		d.Report(delivery.Filtered, nil)
-	case outcome == delivery.Failed && d.Stored != nil:
-		return produced, e.markSwallowedDead(swallowed, begun)
-	case hasCopy && outcome != delivery.Failed:
-		e.retire()
-	}
-	if begun {
-		e.adjust("forget", e.store.Forget)
-	}
-	return produced, e.checkReuse(sighting)
-}
-
-// begin starts an attempt, and reports whether it was counted in advance. If ok is false, the message is
-// dead instead, and err is the result of the delivery.
-func (e *executor) begin() (counted, ok bool, err error) {
-	if d := e.record.Delivery; d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
-		cause := errors.New(d.Stored.Invalid)
-		d.Report(delivery.Failed, cause)
-		return false, false, e.markInvalidDead(e.record, cause)
-	}
-	begun := e.countBeforeStart()
-	e.number.start(begun)
-	if begun > e.policy.MaxAttempts && begun > 0 {
-		if err := e.loadMark(countTimeout); err != nil {
-			return true, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
-		}
-		err := e.markDead(e.record.WithOrigin(e.ctx, e.entered), begun-1, errBegun, logDeadAfterCrashes)
-		if !errors.Is(err, inbox.ErrInFlight) {
-			return true, false, err
-		}
-		// The earlier delivery did not crash; it is still running. Continue to the inbox
-		// middleware, which detects the concurrent delivery and keeps the handler from running
-		// twice.
-	}
-	return begun > 0, true, nil
-}
-
-// afterFailure returns the result of a delivery for which next has returned err.
-func (e *executor) afterFailure(sighting identity.Sighting, err error, counted bool) error {
-	d := e.record.Delivery
-	d.Report(delivery.Failed, err)
-	// A part of a split message that is still running can overwrite that outcome.
-	defer e.summaries.Invalidate()
-
-	if e.payloads.Differs(sighting, d) { // this message can replace the other in the retry queue
-		e.warnOfReuse()
-	}
-	if checkErr := e.checkForParts(err); checkErr != nil {
-		return errors.Join(err, checkErr)
-	}
-	if moved, moveErr := e.failRemainder(err); moved || moveErr != nil {
-		return moveErr
-	}
-	switch {
-	case errors.Is(err, inbox.ErrPhantom) && unsent(e.msg, e.record.Key) && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)):
-		return e.markInvalidDead(e.record, unusableKey{inbox.ErrNoMessageID})
-	case inbox.Transient(err) && !unusable(err):
-		if counted {
-			e.adjust("take back", e.store.Uncount)
-		}
-		return e.uncounted(err)
-	}
-	return e.failed(sighting, err, counted)
-}
-
-// errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited
-// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
-var errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
-
-// countBeforeStart counts the delivery as failed in advance if CountBeforeStart is set, and returns the new
-// failure count, or 0 if it did not count. Store errors are ignored: if the database is
-// unavailable, [UnitOfWork] waits for it later in this delivery.
-func (e *executor) countBeforeStart() int {
-	if !e.policy.CountBeforeStart || e.policy.MaxAttempts < 0 || e.record.Key.Validate() != nil || delivery.UnreadableIn(e.ctx) != nil {
-		return 0
-	}
-	n, err := e.store.Fail(delivery.WithStoreOptions(e.ctx, delivery.Details{Provisional: true}), e.record.Failure(errBegun, false))
-	if err != nil {
-		return 0
-	}
-	return n
-}
-
-var errBegun = errors.New("the delivery started but did not finish; the process may have crashed")
-
-// adjust calls write to update the message's failure record, even if the delivery's context is
-// canceled. Errors are only logged.
-func (e *executor) adjust(operation string, write func(ctx context.Context, consumer, messageID string) error) {
-	ctx, cancel := e.storeContext(e.record)
-	defer cancel()
-	key := e.record.Key
-	e.logUncounted(write(ctx, key.Consumer, key.MessageID), operation, key)
-}
-
-// logUncounted logs a failed write of a failure record. It does nothing if err is nil.
-func (a *attemptsStage) logUncounted(err error, operation string, key inbox.Key) {
-	if err != nil {
-		logFailureNotRecorded.Log(a.cfg.Logger, err,
-			fields(key).Add(watermill.LogFields{"operation": operation}))
-	}
-}
-
-// logNextTry logs when a failed message will be retried.
-func (a *attemptsStage) logNextTry(key inbox.Key, topic string, attempts int, wait time.Duration, cause error) {
-	logRetryScheduled.Log(a.cfg.Logger, fields(key).Add(watermill.LogFields{
-		"topic": topic, "attempts": attempts, "next_try_in": wait.Round(time.Second / 10).String(), "next_try_at": time.Now().Add(wait).UTC().Format(time.RFC3339),
-		"error": inbox.Clean(cause.Error(), shortErrorLength),
-	}))
-}
-
-// storeContext returns the context for recording a failure. It is not canceled with the delivery's
-// context.
-func (e *executor) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
-	r.Details.Tenant = r.Key.Tenant
-	return context.WithTimeout(delivery.WithStoreOptions(context.WithoutCancel(e.ctx), r.Details), countTimeout)
-}
-
-func (e *executor) untilAvailable(call func() error) error {
-	return retryLookup(e.ctx, e.policy.Ending, e.logUnavailable, call)
-}
-
-func (e *executor) logUnavailable(err error) {
-	logDatabaseUnavailable.Log(e.cfg.Logger, err, fields(e.record.Key))
+// isFirst records that event is logged for the consumer, and reports whether it is the first time.
+func (a *attemptsStage) isFirst(event, consumer string) bool {
+	_, logged := a.warned.LoadOrStore([2]string{event, consumer}, true)
+	return !logged
 }

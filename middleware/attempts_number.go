@@ -38,11 +38,8 @@ func Attempt(ctx context.Context) (int, error) {
 	if d == nil || n == nil && d.HasInbox { // a subscriber decorator runs before Attempts
 		return 0, nil
 	}
-	if d.Probe != nil {
-		d = d.Probe.Of
-	}
 	// An in-process broker can pass on the context of another handler's delivery.
-	if n == nil || n.executor.record.Delivery != d || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
+	if n == nil || n.executor.record.Delivery != realDelivery(d) || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
 		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
 	}
 	return n.get(ctx)
@@ -94,7 +91,7 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 		return 0, fmt.Errorf("attempt: the inbox store has no Find method to read the failure count: %w. %s", errors.ErrUnsupported, pipeline.UnwrapRemedy)
 	}
 	failures := 0
-	for _, id := range r.CountedIDs(c.queued) {
+	for _, id := range e.seam.countedIDs(c.queued) {
 		found, err := e.finder.Find(delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true}), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
 		if err != nil {
 			return 0, fmt.Errorf("attempt: %w", err)

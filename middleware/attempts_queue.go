@@ -35,40 +35,53 @@ type Postponer interface {
 	Retire(ctx context.Context, key inbox.Key) error
 }
 
-// queueIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
-// with the same ordering key. See [Postponer.Behind] for the results.
-func (e *executor) queueIfBlocked() (kept, hasCopy bool, err error) {
-	backlog := e.record.Details.OrderingKey != e.policy.OrderingKey
-	defer func() { e.record.Details.OrderingKey = e.policy.OrderingKey }() // a failed message leaves the backlog
-	if e.record.Details.OrderingKey == "" && !e.record.Delivery.KeepIdentical || !e.canQueue() {
-		return false, false, nil
+// queuer stores a message in the retry queue before its handler runs: because it is blocked or paused, or
+// because its broker could discard it.
+type queuer struct {
+	*job
+	seam   *seam
+	writer writer
+	holder *holder
+
+	copyID string // the ID of a stored copy that blocks its ordering key until this delivery succeeds
+	// laneKey is the ordering key whose messages a stored message's ack waits for; see delayAck.
+	laneKey string
+	began   time.Time // set with laneKey
+}
+
+// storeIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
+// with the same ordering key. If kept is true, the delivery can be acked.
+func (q *queuer) storeIfBlocked() (kept bool, err error) {
+	d, key, backlog := q.record.Delivery, q.policy.OrderingKey, false
+	if key == "" && d.Hold.Backlog.Pending() && d.Stored == nil && q.canStore() {
+		key, backlog = q.pendingBacklog()
 	}
-	unblocked, summarize := e.consultSummary()
-	if unblocked {
-		return false, false, nil
+	if key == "" && !d.KeepIdentical || !q.canStore() || q.rulesOut(key) {
+		return false, nil
 	}
-	var lane delivery.Lane
-	how := delivery.Queueing{KeepFirst: e.ordered || backlog || e.record.Delivery.KeepFirst, Blocked: &e.blocked, Lane: &lane, Summarize: summarize}
+	if key != "" {
+		q.began = time.Now()
+	}
+	implicit := q.policy.ordered && key == d.Hold.Key // the application has set no ordering key
 	line := logOrderingLookupFailed
-	implicit := e.ordered && e.policy.OrderingKey == e.record.Delivery.Hold.Key
-	if implicit || e.policy.OrderingKey == "" { // the application has set no ordering key
+	if implicit || q.policy.OrderingKey == "" {
 		line = logDatabaseUnavailable
 	}
-	how.Refuse = (implicit || e.record.Details.RecordKeys.Record != "") && e.record.Delivery.Hold.Unacked
-	queue := e.identifyingQueue()
+	how := delivery.Queueing{
+		KeepFirst: q.policy.ordered || backlog || d.KeepFirst,
+		Refuse:    (implicit || q.record.Details.RecordKeys.Record != "") && d.Hold.Unacked,
+	}
+	var named *identity.Record
 	for refused := true; refused && err == nil; {
-		err = retryLookup(e.ctx, e.policy.Ending, func(err error) {
-			line.Log(e.cfg.Logger, err, fields(e.record.Key))
-		}, func() (err error) {
-			kept, hasCopy, err = queue(how)
-			how.Summarize = nil
+		err = retryLookup(q.ctx, q.policy.Ending, func(err error) { line.Log(q.cfg.Logger, err, fields(q.record.Key)) }, func() (err error) {
+			kept, named, err = q.tryBehind(named, key, how)
 			if refused = errors.Is(err, delivery.ErrBlocked); refused {
 				return nil
 			}
 			return err
 		})
 		if refused && err == nil {
-			switch e.hold(blockedPoll) {
+			switch q.holder.wait(blockedPoll) {
 			case holdInterrupted:
 				err = errBlocked
 			case holdCrowded:
@@ -77,33 +90,13 @@ func (e *executor) queueIfBlocked() (kept, hasCopy bool, err error) {
 			}
 		}
 	}
-	if kept && (implicit || backlog || lane.Merged) {
-		e.delayAck()
+	if kept && (implicit || backlog || q.isMerged()) || !kept && q.policy.ordered {
+		q.laneKey = key
 	}
-	if backlog && lane.Empty {
-		e.record.Delivery.Hold.Backlog.SetPending(false)
+	if kept {
+		q.delayAck()
 	}
-	if !e.ordered {
-		e.blocked = nil // a failure does not delay the ack
-	}
-	return kept, hasCopy, err
-}
-
-// consultSummary reports whether the message needs no lookup. Otherwise it can return a value for
-// [delivery.Queueing.Summarize].
-func (e *executor) consultSummary() (unblocked bool, summarize func(delivery.Summary)) {
-	d, details := e.record.Delivery, &e.record.Details
-	if d.Hold.Arrived.IsZero() || e.ordered {
-		return false, nil
-	}
-	now, id := time.Now(), ""
-	if summarize = e.summaries.Begin(d.Hold.Arrived, now); summarize != nil {
-		return false, summarize
-	}
-	if d.KeepIdentical {
-		id = e.record.Key.MessageID
-	}
-	return e.summaries.RulesOut(d.Hold.Arrived, now, id, details.OrderingKey, details.RecordKeys.Partition), nil
+	return kept, err
 }
 
 // blockedPoll is how often a delivery that waits unacked checks whether the earlier messages with
@@ -115,233 +108,196 @@ const blockedPoll = 250 * time.Millisecond
 // not move waiting messages to the retry queue.
 var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
-// canQueue reports whether the message can be stored in the retry queue before its handler runs.
-func (e *executor) canQueue() bool {
-	return e.retryQueue != nil && e.record.Key.Validate() == nil && delivery.UnreadableIn(e.ctx) == nil
-}
-
-// identifyingQueue returns the function with which queueIfBlocked calls queue. That function identifies the
-// message only if it is blocked, or may already be stored under a changed ID.
-func (e *executor) identifyingQueue() func(delivery.Queueing) (kept, hasCopy bool, err error) {
-	var identified *identity.Record // most messages do not need it
-	// A whole backlog may repeat, so SkipStored checks it without probes.
-	mayBeStored := e.record.Delivery.KeepIdentical && e.ids.ChangesIDs(e.record.Key.Consumer) && !delivery.ReceiptIn(e.ctx).MayRepeat
-	return func(how delivery.Queueing) (kept, hasCopy bool, err error) {
-		if how.Refuse {
-			return e.queue(e.record, how)
-		}
-		if !mayBeStored {
-			check := how
-			check.Check = true
-			if kept, hasCopy, err = e.queue(e.record, check); !errors.Is(err, delivery.ErrBlocked) {
-				return kept, hasCopy, err
-			}
-		}
-		if identified == nil {
-			r := e.identified()
-			identified = &r
-		}
-		return e.queue(*identified, how)
+// tryBehind stores the message if it is blocked. Naming a message can be expensive, so tryBehind first checks
+// whether it is blocked, unless its identity is final. It returns the named record for the next call, or nil.
+func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queueing) (kept bool, _ *identity.Record, err error) {
+	if how.Refuse || q.record.Details.KeyConfirmed {
+		kept, err = q.behind(q.ctx, q.record, key, how)
+		return kept, named, err
 	}
-}
-
-// queue calls [Postponer.Behind] to store the message in the retry queue.
-func (e *executor) queue(r identity.Record, how delivery.Queueing) (kept, hasCopy bool, err error) {
-	how.OnlyAhead = !r.Delivery.KeepIdentical && r.Delivery.Hold.Partitioned
-	how.KeepIdentical = r.Delivery.KeepIdentical || how.OnlyAhead
-	tryStore := func(with identity.Record) bool {
-		r = with
-		r.Details.Probed = r.Details.Probed || r.Delivery.Probed.Load()
-		e.queuedID, r.Details.Queueing = r.Key.MessageID, how
-		kept, hasCopy, err = e.retryQueue.Behind(delivery.WithStoreOptions(e.ctx, r.Details), r.Postponed())
-		return errors.Is(err, delivery.ErrIDTaken)
-	}
-	first, mayProbe := r.WithOrigin(e.ctx, e.entered).Distinct(), e.canProbe && e.lastProbe == nil
-	if mayProbe && first.Details.IDs == delivery.IDsStable && !first.Details.GeneratedID {
-		first.Details.IDs = delivery.IDsUnknown // only a probe can show that a differing copy is the same message
-	}
-	taken := tryStore(first)
-	if taken && mayProbe {
-		taken = tryStore(e.probedRecord().WithOrigin(e.ctx, e.entered).Distinct())
-	}
-	if taken {
-		tryStore(r.Apart(err))
-	}
-	if kept {
-		r.Delivery.Report(delivery.Blocked, nil)
-		// The Behind method looks for duplicates only under the consumer's current name. If the
-		// message was processed under the consumer's former name, delete the copy that was just
-		// stored. The caller may hold a slot of e.rescues, so the lookup must not take another.
-		if r.Delivery.SeenFormerly != nil && e.lookUp(e.ctx, messageKey(r.Message())) {
-			skip(e.msg, e.metrics, r.Key, nil, e.cfg.Logger)
-			e.retire()
+	if !q.seam.mayBeStored() {
+		check := how
+		check.Check = true
+		if kept, err = q.behind(q.ctx, q.record, key, check); !errors.Is(err, delivery.ErrBlocked) {
+			return kept, named, err
 		}
 	}
-	return kept, hasCopy, err
+	if named == nil {
+		q.seam.beforeWaiting()
+		r := q.names.Waiting(q.ctx)
+		named = &r
+	}
+	kept, err = q.behind(q.ctx, *named, key, how)
+	return kept, named, err
 }
 
-// retire deletes the copy of a processed message from the retry queue, so that it no longer blocks
-// later messages with the same ordering key.
-func (e *executor) retire() {
-	key := e.record.Key
-	key.MessageID = e.queuedID
-	e.adjust("retire", func(ctx context.Context, _, _ string) error { return e.retryQueue.Retire(ctx, key) })
+// behind calls [Postponer.Behind].
+func (q *queuer) behind(ctx context.Context, r identity.Record, key string, how delivery.Queueing) (kept bool, err error) {
+	r, kept, hasCopy, err := q.writer.queue(ctx, r, key, how)
+	if hasCopy {
+		q.copyID = r.Key.MessageID
+	}
+	// Behind looks for duplicates only under the consumer's current name. If the message was processed
+	// under its former name, delete the copy that was just stored.
+	if kept && r.Delivery.SeenFormerly != nil && q.isKnown(ctx, messageKey(r.Message())) {
+		skip(q.msg, q.metrics, r.Key, nil, q.cfg.Logger)
+		q.writer.retire(r.Key)
+	}
+	return kept, err
 }
 
-// postpone counts a failed delivery and stores the message in the retry queue. kept reports whether
-// the message was stored; it is not if the policy has no backoff for this failure. If the write
-// fails, the delivery waits out its backoff unacked, even if that delays other messages.
-func (e *executor) postpone(r identity.Record, cause error, counted bool) (attempts int, kept bool, err error) {
-	if e.retryQueue == nil {
-		return 0, false, errors.ErrUnsupported
-	}
-	if e.policy.backoff(1, cause) > 0 { // otherwise the failure is only counted
-		r = r.Distinct()
-	}
-	ctx, cancel := e.storeContext(r)
-	defer cancel()
-	p := r.Postponed()
-	p.Error, p.Counted = cause.Error(), counted
-	attempts, wait, err := e.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration { return e.backoff(attempts, cause) })
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) && !errors.Is(err, delivery.ErrIDTaken) {
-		e.logUnstored(err, r)
-		e.policy.Crowded = nil
-	}
-	if err != nil || wait <= 0 {
-		return attempts, false, err
-	}
-	e.rowID = r.Key.MessageID
-	e.forgetOuterID(r)
-	e.reportScheduled(r.Key, wait)
-	e.logNextTry(r.Key, r.Topic, attempts, wait, cause)
-	return attempts, true, nil
-}
-
-// setOrderingKey chooses the ordering key under which the message is stored before its handler runs. A
-// message without a key joins its subscription's paused backlog, if there is one.
-func (e *executor) setOrderingKey() {
-	d, details := e.record.Delivery, &e.record.Details
-	details.OrderingKey = e.policy.OrderingKey
-	if backlog := d.Hold.Backlog; details.OrderingKey != "" {
-		details.TopicKey, details.RecordKeys = d.Hold.TopicKey, d.Hold.RecordKeys
-	} else if backlog.Ordered() && d.Stored == nil {
-		if e.paused || d.Rescue {
-			backlog.SetPending(true)
-		}
-		if backlog.Pending() {
-			details.OrderingKey = rowformat.BacklogKey(e.record.Topic)
-		}
-	}
-	if details.OrderingKey != "" {
-		e.began = time.Now()
+// retireCopy deletes the stored copy that the delivery has run instead of, if there is one.
+func (q *queuer) retireCopy() {
+	if q.copyID != "" {
+		key := q.record.Key
+		key.MessageID = q.copyID
+		q.writer.retire(key)
 	}
 }
 
-// storePaused stores the message of a paused consumer in the retry queue. It returns nil if the
-// delivery can be acked.
-func (e *executor) storePaused() error {
-	if !e.canQueue() {
-		return delivery.ErrPaused
-	}
-	if e.rescue() {
-		return nil
-	}
-	r := e.identified()
-	ctx, firsts := inbox.WithFirsts(e.ctx)
-	seen := e.seen(ctx, messageKey(r.Message())) // another message can still die and free the idempotency key
-	if seen && e.lastProbe == nil {              // a wrong identity would lose the message
-		r = e.probedRecord()
-		seen = e.seen(ctx, messageKey(r.Message()))
-	}
-	switch {
-	case seen && (e.lastProbe == nil || !e.lastProbe.Passed): // a middleware may still change the ID
-		return delivery.ErrPaused
-	case seen:
-		skip(e.msg, e.metrics, r.Message(), firsts, e.cfg.Logger)
-		return nil
-	}
-	if kept, _ := e.forceQueue(r); !kept {
-		return delivery.ErrPaused
-	}
-	return nil
-}
-
-// seen reports whether key is known to be processed or accepted, under the consumer's current or
-// former name.
-func (e *executor) seen(ctx context.Context, key inbox.Key) bool {
-	select {
-	case e.rescues <- struct{}{}: // all prefetched messages get here at the same time
-		defer func() { <-e.rescues }()
-	case <-ctx.Done():
+// rulesOut reports whether a recent summary of the stored messages makes the lookup unnecessary.
+func (q *queuer) rulesOut(key string) bool {
+	d := q.record.Delivery
+	if d.Hold.Arrived.IsZero() || q.policy.ordered || q.lanes == nil {
 		return false
 	}
-	return e.lookUp(ctx, key)
+	now, id, partition := time.Now(), "", q.record.Details.RecordKeys.Partition
+	if d.KeepIdentical {
+		id = q.record.Key.MessageID
+	}
+	if finish := q.summaries.Begin(d.Hold.Arrived, now); finish != nil {
+		summary := q.lanes.Summarize(q.ctx, q.record.Key.Consumer)
+		finish(summary)
+		return summary.RulesOut(id, key, partition)
+	}
+	return q.summaries.RulesOut(d.Hold.Arrived, now, id, key, partition)
 }
 
-func (e *executor) lookUp(ctx context.Context, key inbox.Key) bool {
-	if e.duplicates != nil {
-		if found, err := e.duplicates.Seen(ctx, key); found && err == nil {
-			return true
+// lane returns the messages that the inbox stores under an ordering key. ok is false if they are unknown.
+func (q *queuer) lane(ctx context.Context, key string) (lane delivery.Lane, ok bool) {
+	if q.lanes == nil {
+		return lane, false
+	}
+	lane, err := q.lanes.Lane(ctx, inbox.Postponed{Key: q.record.Key, Topic: q.record.Topic, OrderingKey: key}, q.record.Details)
+	return lane, err == nil
+}
+
+// isMerged reports whether the message waits for its whole topic or partition, instead of its ordering key.
+func (q *queuer) isMerged() bool {
+	if details := &q.record.Details; q.record.Delivery.Hold.AckDelay <= 0 || details.TopicKey == "" && details.RecordKeys.Record == "" {
+		return false
+	}
+	lane, ok := q.lane(q.ctx, q.policy.OrderingKey)
+	return ok && lane.Merged
+}
+
+// pendingBacklog returns the ordering key of the subscription's paused backlog, unless that backlog is drained.
+func (q *queuer) pendingBacklog() (key string, pending bool) {
+	key = rowformat.BacklogKey(q.record.Topic)
+	if lane, ok := q.lane(q.ctx, key); ok && lane.Head == "" {
+		q.record.Delivery.Hold.Backlog.SetPending(false)
+		return "", false
+	}
+	return key, true
+}
+
+// joinBacklog returns the ordering key of a paused or rescued message. A message without a key joins its
+// subscription's paused backlog, if the subscription has an order.
+func (q *queuer) joinBacklog() (key string) {
+	d := q.record.Delivery
+	if q.policy.OrderingKey != "" || !d.Hold.Backlog.Ordered() || d.Stored != nil {
+		return q.policy.OrderingKey
+	}
+	d.Hold.Backlog.SetPending(true)
+	return rowformat.BacklogKey(q.record.Topic)
+}
+
+// storePaused stores the message of a paused consumer, and reports whether the delivery can be acked.
+func (q *queuer) storePaused() bool {
+	key := q.joinBacklog()
+	if !q.canStore() {
+		return false
+	}
+	if q.rescue() {
+		return true
+	}
+	q.seam.beforeWaiting()
+	ctx, firsts := inbox.WithFirsts(q.ctx)
+	r, duplicate, err := q.names.Paused(q.ctx, func(key inbox.Key) (known bool) {
+		// Only the ID counts, because another message can still die and free the idempotency key.
+		q.limited(ctx, func() { known = q.isKnown(ctx, messageKey(key)) })
+		return known
+	})
+	if duplicate {
+		skip(q.msg, q.metrics, r.Message(), firsts, q.cfg.Logger)
+	}
+	if duplicate || err != nil {
+		return duplicate
+	}
+	var kept bool
+	q.limited(q.ctx, func() { _, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true}) })
+	if err != nil {
+		q.writer.logUnstored(err, q.record)
+	}
+	return kept
+}
+
+// rescue stores a message that is close to the broker's delivery limit, and reports whether the delivery can be
+// acked. If the message cannot be stored, it is handled as usual. The application's middlewares do not run first,
+// because they may be crashing the process.
+func (q *queuer) rescue() bool {
+	if !q.record.Delivery.Rescue {
+		return false
+	}
+	key := q.joinBacklog()
+	return q.canStore() && q.force(q.ctx, q.record, key)
+}
+
+// force stores the message even if it is not blocked, and reports whether it did. It logs a failed write.
+func (q *queuer) force(ctx context.Context, r identity.Record, key string) (kept bool) {
+	q.limited(ctx, func() {
+		var err error
+		if kept, err = q.behind(ctx, r, key, delivery.Queueing{Force: true}); err != nil {
+			q.writer.logUnstored(err, q.record)
 		}
-	}
-	if formerly := e.record.Delivery.SeenFormerly; formerly != nil {
-		found, err := formerly(ctx, key)
-		return found && err == nil
-	}
-	return false
+	})
+	return kept
 }
 
 const maxRescues = 4
 
-// rescue stores a message that is close to the broker's delivery limit in the retry queue, and
-// reports whether the delivery can be acked. If the message cannot be stored, it is handled as
-// usual. The application's middlewares do not run first, because they may be crashing the process.
-func (e *executor) rescue() bool {
-	if !e.record.Delivery.Rescue || !e.canQueue() {
-		return false
-	}
-	kept, _ := e.forceQueue(e.record)
-	return kept
-}
-
-// forceQueue stores the message in the retry queue without handling it. It logs a failed write.
-func (e *executor) forceQueue(r identity.Record) (kept bool, err error) {
+// limited calls query, unless ctx is canceled first. All prefetched messages can get here at the same time.
+func (q *queuer) limited(ctx context.Context, query func()) {
 	select {
-	case e.rescues <- struct{}{}:
-		defer func() { <-e.rescues }()
-	case <-e.ctx.Done():
-		return false, e.ctx.Err()
+	case q.rescues <- struct{}{}:
+		defer func() { <-q.rescues }()
+		query()
+	case <-ctx.Done():
 	}
-	kept, _, err = e.queue(r, delivery.Queueing{Force: true})
-	if err != nil {
-		e.logUnstored(err, e.record)
-	}
-	return kept, err
 }
 
 // delayAck delays the ack of a message that was just stored in the retry queue. It waits until the
 // inbox has processed all messages with the same ordering key, for at most the subscription's
 // AckDelay. This keeps the broker's backlog from moving into the database. Ending the wait early is
 // safe, because the message is already stored.
-func (e *executor) delayAck() {
+func (q *queuer) delayAck() {
 	const minPoll, maxPoll = 5 * time.Millisecond, 250 * time.Millisecond
-	crowded := e.policy.Crowded
-	if slot := e.slot(); e.blocked != nil && slot != nil {
+	if q.laneKey == "" || q.lanes == nil {
+		return
+	}
+	crowded := q.holder.crowded
+	if slot := q.slot(); slot != nil {
 		if !slot.Stall() {
 			return // one waiting message is enough
 		}
 		crowded = nil
 	}
-	end := e.began.Add(e.record.Delivery.Hold.AckDelay)
-	for poll := minPoll; e.blocked != nil && time.Now().Before(end); poll = min(2*poll, maxPoll) {
-		if !timeutil.Sleep(e.ctx, min(poll, time.Until(end)), e.policy.Ending, crowded) || !e.isBlocked(end) {
+	end := q.began.Add(q.record.Delivery.Hold.AckDelay)
+	ctx, cancel := context.WithDeadline(q.ctx, end)
+	defer cancel()
+	for poll := minPoll; timeutil.Sleep(ctx, poll, q.policy.Ending, crowded); poll = min(2*poll, maxPoll) {
+		if lane, _ := q.lane(ctx, q.laneKey); lane.Head == "" {
 			return
 		}
 	}
-}
-
-func (e *executor) isBlocked(deadline time.Time) bool {
-	ctx, cancel := context.WithDeadline(e.ctx, deadline)
-	defer cancel()
-	return e.blocked(ctx)
 }

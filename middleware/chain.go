@@ -71,6 +71,8 @@ type ChainConfig struct {
 	// of the message must preserve the context: copied.SetContext(msg.Context()). If a middleware
 	// swallows an error, the message is acked although its transaction was rolled back.
 	Application []message.HandlerMiddleware
+	// ProbeMiddlewares is the setting of that name in router.SubscriberConfig, for Application. It is off by default.
+	ProbeMiddlewares bool
 
 	// Retry configures immediate retries, which run in the process during the same delivery.
 	Retry RetryConfig
@@ -152,12 +154,15 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer
 	}
+	application := pipeline.Application{None: len(cfg.Application) == 0, Probe: cfg.ProbeMiddlewares}
+	attempts := AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}
 	s := pipeline.Stages{
+		Application: application,
 		Redelivery:  cfg.redelivery(),
 		Pause:       cfg.pauseStages(),
 		Outages:     new(pipeline.Outages),
 		Telemetry:   Telemetry(cfg.InboxConfig),
-		Attempts:    newAttempts(cfg.Inbox, AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}),
+		Attempts:    newPipelineAttempts(cfg.Inbox, attempts, application),
 		Interrupted: Interrupted,
 		Retry:       Retry(cfg.Retry, cfg.InboxConfig),
 		ShortErrors: ShortErrors,
@@ -213,8 +218,7 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
 			defer msg.SetContext(ctx)
-			route := delivery.RouteIn(ctx)
-			route.Consumer, route.Probe = inbox.ConsumerFrom(ctx), nil
+			route := delivery.RouteIn(ctx).For(inbox.ConsumerFrom(ctx))
 			// An in-process broker can pass on the publishing handler's context, including that
 			// handler's consumer name. Ignore such an inherited name.
 			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil {

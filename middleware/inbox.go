@@ -71,14 +71,15 @@ func (c *InboxConfig) setDefaults() {
 	if c.Consumer == nil {
 		c.Consumer = defaultConsumer
 	}
-	if c.MessageID == nil {
-		c.MessageID = identity.DefaultMessageID
-	}
 	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{})
 }
 
 func (c InboxConfig) functions() identity.Functions {
-	return identity.Functions{Consumer: c.Consumer, MessageID: c.MessageID, IdempotencyKey: c.IdempotencyKey, Logger: c.Logger}
+	f := identity.Functions{Consumer: c.Consumer, MessageID: c.MessageID, IdempotencyKey: c.IdempotencyKey, Logger: c.Logger}
+	if f.MessageID == nil {
+		f.MessageID, f.OnlyUUID = identity.DefaultMessageID, f.IdempotencyKey == nil
+	}
+	return f
 }
 
 // keyOf returns the deduplication key of msg, after the application's middlewares.
@@ -105,7 +106,7 @@ func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
 		return func(msg *message.Message) ([]*message.Message, error) {
-			if isProbe(msg) {
+			if skipsHandler(msg) {
 				return next(msg)
 			}
 			return i.handle(msg, next)
@@ -219,6 +220,16 @@ func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced
 		h.countJoined(msg)
 	}
 	return produced, nil
+}
+
+// beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
+func beforeCommit(ctx context.Context, key inbox.Key) error {
+	if d := delivery.In(ctx); d != nil {
+		if call := d.BeforeCommit.Load(); call != nil {
+			return (*call)(ctx, key)
+		}
+	}
+	return nil
 }
 
 // countJoined counts the message as handled when its joined work succeeds. The library cannot

@@ -101,7 +101,7 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
 		return reported(func(msg *message.Message) ([]*message.Message, error) {
-			if isProbe(msg) {
+			if skipsHandler(msg) {
 				return next(msg)
 			}
 			return l.handle(msg, next)

@@ -2,7 +2,6 @@ package middleware
 
 import (
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
@@ -13,10 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
-// This file decides what happens after a failure, based on the error and on the number of failed
-// deliveries. [Retry] consults it before each immediate retry. [DeadLetter] and [Attempts] consult
-// it after the delivery has failed. Errors that RetryConfig.Permanent or router.Retry classify as
-// permanent have already been marked with [Permanent] by then.
+// This file classifies errors and computes backoffs. [Retry] consults it before each immediate
+// retry. [DeadLetter] and [decide] consult it after the delivery has failed.
+// Errors that RetryConfig.Permanent or router.Retry classify as permanent
+// have already been marked with [Permanent] by then.
 
 // ShouldRetry reports whether a failure should be retried in the process. It can be used as the
 // ShouldRetry function of Watermill's Retry middleware.
@@ -132,27 +131,6 @@ type RetryPolicy struct {
 	// Ending is a channel that the caller closes, for example at shutdown, to nack the deliveries
 	// that are waiting out a backoff. Canceling a delivery's context has the same effect.
 	Ending <-chan struct{}
-}
-
-// dead reports whether a message is dead after the given number of failed deliveries.
-func (p RetryPolicy) dead(attempts int, cause error) bool {
-	return IsPermanent(cause) || p.MaxAttempts > 0 && attempts >= p.MaxAttempts
-}
-
-// backoff returns the backoff before the next delivery, or 0 for none. A delay requested by the
-// error, for example for a rate-limited service, takes priority over the schedule.
-func (p RetryPolicy) backoff(attempts int, cause error) time.Duration {
-	if p.dead(attempts, cause) {
-		return 0
-	}
-	if after := min(RetryAfter(cause), p.Longest); after > 0 {
-		return after + rand.N(after/5+1)
-	}
-	if len(p.Pauses) == 0 {
-		return 0
-	}
-	delay := p.scheduled(attempts)
-	return delay - delay/5 + rand.N(delay/5*2+1)
 }
 
 // scheduled returns the entry of Pauses for the given number of failed deliveries, which can be 0.

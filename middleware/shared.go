@@ -114,7 +114,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
 		}
 		return reported(func(msg *message.Message) ([]*message.Message, error) {
-			if isProbe(msg) {
+			if skipsHandler(msg) {
 				return next(msg)
 			}
 			return s.handle(msg)

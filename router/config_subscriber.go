@@ -32,9 +32,9 @@ type SubscriberConfig struct {
 	// MessageID and IdempotencyKey receive the message that the middlewares pass on, so they can
 	// read a decrypted payload. They are also called before the middlewares, and must tolerate the
 	// message as the broker delivered it. Those results identify a stored message until it passes
-	// the middlewares, for example if a middleware rejected it, an operator edited it, or it was
-	// stored near the broker's delivery limit. To avoid that provisional identity, compute the ID
-	// and the key from the delivered message alone.
+	// the middlewares, for example while it is paused or blocked, or if a middleware rejected it or an
+	// operator edited it. To avoid that provisional identity, compute the ID and the key from the
+	// delivered message alone.
 	MessageID func(*message.Message) string
 	// IdempotencyKey returns a business key by which the message is also deduplicated, and the
 	// tenant that scopes the key. An empty key means that the message has none. By default messages
@@ -48,6 +48,16 @@ type SubscriberConfig struct {
 	//   - Only the delivered message: the key is computed again, so a fix takes effect. So is a key
 	//     that was empty.
 	IdempotencyKey func(*message.Message) (tenant, key string)
+	// ProbeMiddlewares runs the middlewares without the handler before a paused or blocked message is
+	// stored, if its ID, tenant or idempotency key may depend on them. Cancel and Erase then find a waiting
+	// message by those values.
+	//
+	// The middlewares see a success although the message is not processed. Metrics and circuit breakers
+	// count it, and a middleware that deletes the payload after a success loses the message. They also see
+	// a success instead of the interruption with which the router joins watermill-sql's transaction.
+	//
+	// By default, middlewares are probed only once one of them has changed an ID or split a message.
+	ProbeMiddlewares bool
 	// Redelivered reports whether the broker has delivered the message before. The router looks up
 	// such a message in the inbox before it begins a transaction, so a duplicate is skipped in one
 	// round trip. The result affects only performance.

@@ -23,7 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware.AttemptsConfig) pipeline.Attempts)
+var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware.AttemptsConfig, pipeline.Application) pipeline.Attempts)
 
 // ErrOutputWithoutOutbox is returned when a handler that has an inbox but no outbox returns
 // messages. A crash between the commit and their publication would lose those messages.
@@ -34,6 +34,9 @@ var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
 func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	p, router, identity := &h.plan, &h.router.cfg, h.inboxConfig()
 	s = pipeline.Stages{
+		Application: pipeline.Application{
+			None: !introspect.HasMiddlewares(embeddedRouter(h.router), p.spec.name), Probe: p.spec.cfg.ProbeMiddlewares,
+		},
 		Requeue: p.transport.Requeue, CustomID: p.spec.cfg.MessageID != nil, Redelivered: p.spec.cfg.Redelivered,
 		RequeueAll:  p.transport.Discards || p.backsOff() && p.nackDiscards(), // the backoff continues at the next delivery
 		Telemetry:   middleware.Telemetry(identity),
@@ -66,7 +69,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		s.SubscriberTx = &h.subscriberTx
 	}
 	if p.inbox {
-		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig())
+		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig(), s.Application)
 		s.SkipStored = s.Attempts.SkipStored
 		if s.CustomID {
 			s.AmbiguousID = s.Attempts.ReportAmbiguousID

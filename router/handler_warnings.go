@@ -39,7 +39,8 @@ func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
 }
 
 // reportSwallowed runs directly outside the application's middlewares, and reports those that ack a
-// broker's failed message. A stored message becomes dead in that case, and a nacked message is retried.
+// broker's failed message. A stored message becomes dead in that case, unless it has only waited. A nacked message is
+// retried.
 func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
@@ -49,7 +50,7 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 		case outcome != delivery.Failed:
 		case err != nil:
 			h.warnOfOvertaking()
-		case d.Stored == nil:
+		case d.Stored == nil || d.Stored.OnlyWaited():
 			if err := h.checkSwallowed(ctx, msg, cause); err != nil {
 				return nil, err
 			}

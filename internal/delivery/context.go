@@ -84,7 +84,8 @@ var routerKeys = keysReadBy(message.HandlerNameFromCtx, message.PublisherNameFro
 
 var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
 
-func isRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
+// IsRouterKey reports whether key is a context key of Watermill's router.
+func IsRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
 
 func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	for _, read := range accessors {
@@ -95,7 +96,7 @@ func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 
 func (m masked) Value(key any) any {
 	switch {
-	case m.delivery.Context.Value(key) == nil, isRouterKey(key):
+	case m.delivery.Context.Value(key) == nil, IsRouterKey(key):
 		return m.Context.Value(key)
 	case m.delivery.Subscription != nil:
 		return m.delivery.Subscription.Value(key)
@@ -109,7 +110,7 @@ func OnlyRouterValues(ctx context.Context) context.Context { return routerValues
 type routerValues struct{ context.Context }
 
 func (r routerValues) Value(key any) any {
-	if isRouterKey(key) {
+	if IsRouterKey(key) {
 		return r.Context.Value(key)
 	}
 	return nil

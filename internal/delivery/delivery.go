@@ -33,9 +33,9 @@ type Delivery struct {
 	Recorded atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
-	// Probed is set once the application's middlewares may have passed the message on without its being
-	// processed: in a probe, or in a failed run.
-	Probed atomic.Bool
+	// PassedOn is set once the application's middlewares may have passed the message on without its being
+	// processed: in a failed run, or in a probe.
+	PassedOn atomic.Bool
 	// Shortened is set if a consumer pause or a nacked delivery has used part of the ack deadline. A handler that
 	// misses such a deadline spends no attempt.
 	Shortened atomic.Bool
@@ -125,6 +125,12 @@ type Route struct {
 	Probe *Probe
 }
 
+// For returns the route of a new delivery to consumer, which does not inherit a probe.
+func (r Route) For(consumer string) Route {
+	r.Consumer, r.Probe = consumer, nil
+	return r
+}
+
 // RouteIn returns the Route of the Delivery most recently added to ctx, or the zero Route.
 func RouteIn(ctx context.Context) Route {
 	if d := In(ctx); d != nil {
@@ -144,6 +150,11 @@ type Stored struct {
 	Retry bool
 	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
 	TimedOut func() bool
+	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
+	// Its first call can query the database.
+	OnlyWaited func() bool
+	// Dropped is set if such a message must be deleted although it has failed, because a middleware has acked it.
+	Dropped atomic.Bool
 	// Start, if set, must be called before the handler runs. Until then, the message can be canceled.
 	// After an error, the delivery must be nacked.
 	Start func() error
@@ -182,7 +193,7 @@ func (d *Delivery) Value(key any) any {
 		return d.handlerName
 	}
 	value := d.Context.Value(key)
-	if value != nil && d.decorating.Load() && !isRouterKey(key) && d.Subscription.Value(key) == nil {
+	if value != nil && d.decorating.Load() && !IsRouterKey(key) && d.Subscription.Value(key) == nil {
 		d.transportRead.Store(true)
 	}
 	return value
@@ -430,7 +441,7 @@ func (d *Delivery) Leave(err error) {
 	defer d.mu.Unlock()
 	if d.failedInside, d.passedInside = err != nil, err == nil; err != nil {
 		d.outcome, d.cause = Failed, err
-		d.Probed.Store(true) // a deduplicating middleware would drop the retry
+		d.PassedOn.Store(true) // a deduplicating middleware would drop the retry
 	} else if d.outcome != Duplicate {
 		d.outcome = Handled
 	}

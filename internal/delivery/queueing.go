@@ -70,13 +70,6 @@ type Queueing struct {
 	// Refuse makes Behind return [ErrBlocked] instead of storing the message, if an earlier message
 	// with the same ordering key is unprocessed.
 	Refuse bool
-	// Blocked is an optional output. Behind sets *Blocked to a function that reports whether the
-	// inbox still has an unprocessed message with this message's ordering key.
-	Blocked *func(context.Context) bool
-	// Lane is an optional output.
-	Lane *Lane
-	// Summarize, if set, receives a summary that Behind has read during this call.
-	Summarize func(Summary)
 }
 
 // ErrIDTaken reports that the row with a message's ID must not be replaced; see identity.Compare.
@@ -136,11 +129,3 @@ func (b *Backlog) Pending() bool { return b.Ordered() && !b.drained.Load() }
 
 // SetPending records whether the inbox may still hold messages of the backlog.
 func (b *Backlog) SetPending(pending bool) { b.drained.Store(!pending) }
-
-// Lane describes the stored messages that the inbox store's Behind method has found ahead of a message.
-type Lane struct {
-	// Empty is set if there are none.
-	Empty bool
-	// Merged is set if the message got [Details.TopicKey] or [RecordKeys.Partition] instead of its ordering key.
-	Merged bool
-}

@@ -59,6 +59,13 @@ type Details struct {
 	LimitHook func(context.Context) context.Context
 }
 
+// Postponed returns the argument of the store's Postpone and Behind methods.
+func (d *Delivery) Postponed(key inbox.Key, topic string, details Details) inbox.Postponed {
+	return inbox.Postponed{
+		Key: key, UUID: details.UUID, Topic: topic, Payload: d.Original.Payload, Metadata: d.Original.Metadata, OrderingKey: details.OrderingKey,
+	}
+}
+
 // IDs describes what a consumer's middlewares have done to message IDs in this process.
 type IDs int
 

@@ -12,6 +12,8 @@ import (
 type Functions struct {
 	Consumer, MessageID func(*message.Message) string
 	IdempotencyKey      func(*message.Message) (tenant, key string)
+	// OnlyUUID is set if the application has neither a MessageID nor an IdempotencyKey function.
+	OnlyUUID bool
 	// Logger carries the policy for [LogIDAmbiguous]. It may be nil.
 	Logger watermill.LoggerAdapter
 }
@@ -49,7 +51,7 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 		entry.UUID = d.Original.UUID
 	}
 	switch {
-	case entry.Set && !hasFixedKey(d.Stored):
+	case entry.Set && !HasFixedKey(d.Stored):
 		if given, ok := inbox.KeyFrom(msg.Context(), d.Stored.Key.Consumer, msg.UUID); ok && msg.UUID != entry.UUID && msg.UUID != d.Original.UUID {
 			return derivedKey(d.Stored, given)
 		}
@@ -73,7 +75,7 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 // broker, including its retries from the inbox. Like Key, it records the key in the delivery.
 func (f Functions) ChangedID(msg *message.Message) bool {
 	d := delivery.Of(msg)
-	if d == nil || !d.Entry().Set || d.Stored != nil && hasFixedKey(d.Stored) {
+	if d == nil || !d.Entry().Set || d.Stored != nil && HasFixedKey(d.Stored) {
 		return false
 	}
 	key := f.Key(msg)
@@ -90,8 +92,10 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
 	}
-	key.MessageID = f.messageID(msg)
-	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
+	if key.MessageID = msg.UUID; !f.OnlyUUID {
+		key.MessageID = f.messageID(msg)
+		key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
+	}
 	return key
 }
 
@@ -109,9 +113,9 @@ func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Ke
 	return key, true
 }
 
-// hasFixedKey reports whether a message from the inbox table is deduplicated under the key in its
+// HasFixedKey reports whether a message from the inbox table is deduplicated under the key in its
 // row, without recomputing that key. This is true, for example, of messages stored by Accept.
-func hasFixedKey(s *delivery.Stored) bool {
+func HasFixedKey(s *delivery.Stored) bool {
 	return s.FromAccepted || !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
 }
 

@@ -14,12 +14,22 @@ var LogIDChanged = logline.Risk{
 
 // LogFailedAfterCommit is logged for each such delivery, unless the consumer is known to split messages.
 //
-// Strict: The message is retried, even if it is a duplicate. It then becomes a dead letter without the dead hook.
+// Strict: No effect, unless middleware_changes_message_id is accepted. The message may then have further parts, so it is
+// retried, and then becomes a dead letter without the dead hook.
 var LogFailedAfterCommit = logline.Risk{
 	Event:   "middleware_failed_after_commit",
 	Message: "WARNING: a middleware failed after the commit",
-	Detail:  "The handler's writes are committed, so the delivery is acked as a duplicate unless Config.Strict is set. The middleware's remaining work is then lost, including any further parts of a split message.",
+	Detail:  "The handler's writes are committed, so the delivery is acked as a duplicate. The middleware's remaining work is then lost, including any further parts of a split message.",
 	Remedy:  "Move that work into the handler, or add this event to Config.AcceptWarnings if the work is optional. If the middleware splits messages, derive every part's ID from the delivered ID, such as ID/1.",
+}
+
+// LogKeyProvisional is logged once per consumer, when a stored message has a tenant or idempotency key that may depend on
+// a middleware.
+var LogKeyProvisional = logline.Info{
+	Event:   "idempotency_key_provisional",
+	Message: "WARNING: Cancel and Erase can miss waiting messages",
+	Detail:  "IdempotencyKey reads the context or a middleware's result, so a paused or blocked message gets its tenant and key only when it runs. Until then, erasing its tenant can miss it, and canceling it does not cover a duplicate with another ID.",
+	Remedy:  "Compute the tenant and the key from the delivered message. Or set ProbeMiddlewares in SubscriberConfig or ChainConfig, which runs the middlewares without the handler and shows them a success.",
 }
 
 // LogIDAmbiguous is logged once per consumer.

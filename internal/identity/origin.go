@@ -13,11 +13,18 @@ import (
 
 // WithOrigin records in r which parts of the message's key and metadata were derived from values
 // that the broker's subscriber put in the context. A retry from the inbox lacks those values, so it
-// must reuse the stored parts instead of recomputing them. entered is the message before the
-// application's middlewares, and ctx is its context.
-func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Record {
-	d, v, consumer := r.Delivery, r.resolver, r.Key.Consumer
-	r.Details.IDs = v.changes.ids(consumer)
+// must reuse the stored parts instead of recomputing them. ctx is the message's context before the
+// application's middlewares.
+func (r Record) WithOrigin(ctx context.Context) Record {
+	d, v, consumer, entered := r.Delivery, r.resolver, r.Key.Consumer, r.Entered
+	switch {
+	case r.Changes.ID.Load():
+		r.Details.IDs = delivery.IDsChanged
+	case r.Changes.SameID.Load() || v.Final:
+		r.Details.IDs = delivery.IDsStable
+	default:
+		r.Details.IDs = delivery.IDsUnknown
+	}
 	if d.Stored != nil {
 		return r
 	}
@@ -35,43 +42,34 @@ func (r Record) WithOrigin(ctx context.Context, entered delivery.Snapshot) Recor
 	r.Details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
 	r.Details.AddedMetadata = d.TransportMetadata(entered.Metadata)
-	provisional := !r.Details.KeyConfirmed && !r.Ambiguous() && r.Details.InnerID == ""
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected
 		// key function also applies to stored messages.
 		stored, _ := v.estimate(consumer, d.Original.Message(d.WithoutTransport(d)))
 		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
-		r.Details.KeyFromMessage = provisional && !v.changes.of(consumer).key.Load() && !v.keyReadsContext(ctx, entered)
+		r.Details.KeyFromMessage = r.Provisional() && !r.KeyNeedsMiddlewares(ctx)
 	}
-	if !provisional {
-		return r
-	}
-	if v.changes.always(consumer) {
-		// The middlewares have not run far enough to reveal this message's ID, and different
-		// messages can share the delivered ID.
-		r.distinction = r.contentDigest()
-	}
-	return r.unverified()
+	return r
 }
 
-// NeedsProbe reports whether the message must pass the application's middlewares before it is
-// stored. They take a probe for a success, so it runs only if they have changed an identity, or if an
-// idempotency key may depend on them. The arguments are those of [Record.WithOrigin].
-//
-// A key may depend on them if IdempotencyKey reads the context, or if no message has passed the
-// middlewares in this process yet.
-func (r Record) NeedsProbe(ctx context.Context, entered delivery.Snapshot) bool {
-	v := r.resolver
-	o := v.changes.of(r.Key.Consumer)
-	return o.id.Load() || o.key.Load() || o.splitting.Load() || v.IdempotencyKey != nil && (!o.sameID.Load() || v.keyReadsContext(ctx, entered))
+// Provisional reports whether the identity of r was computed before the application's middlewares.
+func (r Record) Provisional() bool {
+	return !r.Details.KeyConfirmed && r.Distinction == "" && r.Details.InnerID == ""
 }
 
-func (r Record) contentDigest() string {
+// KeyNeedsMiddlewares reports whether a middleware has changed a tenant or idempotency key of the consumer, or
+// IdempotencyKey reads a context value that a middleware may set.
+func (r Record) KeyNeedsMiddlewares(ctx context.Context) bool {
+	return r.Changes.Key.Load() || r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.Entered)
+}
+
+// ContentDigest returns a digest of the delivered payload and metadata.
+func (r Record) ContentDigest() string {
 	return digest(fmt.Sprintf("%q %s", transport.StableMetadata(r.Delivery.Original.Metadata), r.Delivery.Original.Payload))
 }
 
-// keyReadsContext reports whether the IdempotencyKey function looks up a context value, which a
-// middleware may set.
+// keyReadsContext reports whether the IdempotencyKey function looks up a context value, other than those
+// of Watermill's router.
 func (f Functions) keyReadsContext(ctx context.Context, entered delivery.Snapshot) (reads bool) {
 	watched := &watchedContext{Context: ctx}
 	msg := entered.Message(watched)
@@ -87,6 +85,8 @@ type watchedContext struct {
 }
 
 func (c *watchedContext) Value(key any) any {
-	c.read.Store(true)
+	if !delivery.IsRouterKey(key) {
+		c.read.Store(true)
+	}
 	return c.Context.Value(key)
 }

@@ -83,18 +83,20 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	return s
 }
 
-// Leave records the outcome of a delivery.
-func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) {
+// Leave records the outcome of a delivery. It reports whether the ID has arrived with different payloads.
+func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	if s == (Sighting{}) {
-		return
+		return false
 	}
-	handled := HandledAsDelivered(d)
+	outcome, _ := d.Outcome()
+	handled := outcome == delivery.Handled && keptKey(d)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
 		if at.running = max(at.running-1, 0); handled {
 			at.content, at.handled = s.content, true
 		}
+		mixed = at.mixed
 	}
 	for _, w := range p.waiters {
 		if w.id == s.id && s.arrival <= w.lastArrival {
@@ -102,6 +104,7 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) {
 		}
 	}
 	p.left.Broadcast()
+	return mixed
 }
 
 // Differs reports whether a delivery may have another payload than the handled delivery with its ID.
@@ -196,6 +199,6 @@ func (r Record) reused(key inbox.Key) Record {
 		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
 		MessageID: reusedID(key, d.Original.Payload),
 	}
-	r.Details, r.distinction = delivery.Details{UUID: d.Original.UUID}, ""
+	r.Details, r.Distinction = delivery.Details{UUID: d.Original.UUID}, ""
 	return r.storable()
 }

@@ -95,7 +95,7 @@ func IsSecondPayload(stored, delivered Copy) bool {
 
 // mayDiffer reports whether the middlewares could give the two copies different IDs.
 func mayDiffer(a, b Copy, ids delivery.IDs) bool {
-	_, digested := cutDigest(a.Key.MessageID)
+	_, digested := CutDigest(a.Key.MessageID)
 	switch aKnown, bKnown := a.identified(), b.identified(); {
 	case digested && a.GeneratedID:
 		return false
@@ -133,7 +133,7 @@ func sameContent(a, b Copy) bool {
 // OfRow returns the ID of the message in the row with the given ID. For a message that a middleware
 // splits, it returns the ID of the first part.
 func OfRow(id string, origin rowformat.Origin) string {
-	if prefix, ok := cutDigest(id); ok && origin.GeneratedID {
+	if prefix, ok := CutDigest(id); ok && origin.GeneratedID {
 		id = cmp.Or(origin.DeliveredID, prefix) // release f43aed7 stored only the prefix
 	}
 	return cmp.Or(origin.InnerID, id)
@@ -146,25 +146,26 @@ func Others(id string, origin rowformat.Origin) []string {
 
 // CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.
 func CopyRange(id string) (from, to string) {
-	prefix := inbox.Clean(id, maxPrefix)
+	prefix := inbox.Clean(id, MaxPrefix)
 	return prefix + "#0", prefix + "#W"
 }
 
-// maxPrefix limits the prefix of an "ID#DIGEST" ID, so that the ID fits in inbox.MaxID bytes.
-const maxPrefix = 200
+// MaxPrefix limits the prefix of an "ID#DIGEST" ID, so that the ID fits in inbox.MaxID bytes.
+const MaxPrefix = 200
 
 // qualify returns an ID of the form "<prefix>#<hash of detail>". A long prefix is truncated and
 // included in the hash, so that different prefixes still give different IDs.
 func qualify(prefix, detail string) string {
-	if len(prefix) > maxPrefix {
+	if len(prefix) > MaxPrefix {
 		detail = prefix + detail
 	}
-	return inbox.Clean(prefix, maxPrefix) + "#" + digest(detail)
+	return inbox.Clean(prefix, MaxPrefix) + "#" + digest(detail)
 }
 
 var qualified = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
-func cutDigest(id string) (prefix string, ok bool) {
+// CutDigest returns the prefix of an ID of the form "ID#DIGEST". The prefix of a long ID is truncated.
+func CutDigest(id string) (prefix string, ok bool) {
 	if match := qualified.FindStringSubmatch(id); match != nil {
 		return match[1], true
 	}

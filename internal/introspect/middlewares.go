@@ -5,6 +5,7 @@ import (
 	"path"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -12,26 +13,41 @@ import (
 // CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a
 // handler, except Watermill's and this library's. newRouter is message.NewRouter, which locates Watermill's source files.
 func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
+	builtIn := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer())) + "/router/middleware"
+	list, err := middlewares(router, handler)
+	for _, f := range list {
+		if f != nil && !isBuiltIn(f, builtIn) {
+			names = append(names, describeFunc(f))
+		}
+	}
+	return names, err
+}
+
+// HasMiddlewares reports whether a *message.Router may apply a middleware to a handler, except those that package
+// router adds. It returns true if the handler or the middlewares are unknown.
+func HasMiddlewares(router any, handler string) bool {
+	list, err := middlewares(router, handler)
+	return err != nil || handler == "" || slices.ContainsFunc(list, func(f *runtime.Func) bool { return f == nil || !isRouters(f) })
+}
+
+// middlewares returns the functions of a handler's middlewares. An unknown function is nil.
+func middlewares(router any, handler string) (functions []*runtime.Func, err error) {
 	r := read(router)
 	list, mu := r.kind("middlewares", reflect.Slice), fieldAs[*sync.RWMutex](r, "middlewaresLock")
 	if mu == nil || !list.IsValid() {
 		r.fail("it has no list of middlewares")
 		return nil, r.err
 	}
-	builtIn := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer())) + "/router/middleware"
 	mu.RLock()
 	defer mu.RUnlock()
 	for i := range list.Len() {
 		r.root = list.Index(i)
 		fn, owner, forAll := r.kind("Handler", reflect.Func), r.string("HandlerName"), r.bool("IsRouterLevel")
-		if !fn.IsValid() || !forAll && owner != handler {
-			continue
-		}
-		if f := runtime.FuncForPC(fn.Pointer()); f != nil && !isBuiltIn(f, builtIn) {
-			names = append(names, describeFunc(f))
+		if fn.IsValid() && (forAll || owner == handler) {
+			functions = append(functions, runtime.FuncForPC(fn.Pointer()))
 		}
 	}
-	return names, r.err
+	return functions, r.err
 }
 
 // describeFunc adds the position to a function's name, because a closure has no useful name.
@@ -47,10 +63,14 @@ func describeFunc(f *runtime.Func) string {
 func isBuiltIn(f *runtime.Func, dir string) bool {
 	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
-		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
-		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router/routertest.") ||
+		isRouters(f) ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/middleware.") ||
 		sourceDir(f) == dir
+}
+
+func isRouters(f *runtime.Func) bool {
+	return strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
+		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router/routertest.")
 }
 
 func sourceDir(f *runtime.Func) string {

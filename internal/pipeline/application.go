@@ -78,9 +78,11 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		if err == nil {
 			return produced, nil
 		}
-		if s.SubscriberTx.Check(ctx) != nil {
-			// A poison queue must not receive a message that has not failed. SubscriberTx.watch restores the error.
-			return nil, nil
+		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
+			if s.Application.Probe { // a poison queue then gets no copy, and SubscriberTx.watch restores the error
+				return nil, nil
+			}
+			err = interrupted
 		}
 		return produced, endRun(ctx, d, err)
 	}

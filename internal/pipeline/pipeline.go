@@ -8,6 +8,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -21,6 +22,8 @@ var ErrContextLost = errors.New("a middleware or decorator passed on a message w
 // The application's middlewares run between [Stages.Outer] and [Stages.Inner], outside the
 // handler's transaction. If one of them swallows an error, the failed run is still rolled back.
 type Stages struct {
+	Application Application
+
 	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
 	RequeueAll bool                   // applies Requeue after every error
 	CustomID   bool                   // the message ID is not the UUID
@@ -72,6 +75,14 @@ type Stages struct {
 	DelayOutput  message.HandlerMiddleware // applies the default delay of the handler's publisher
 }
 
+// Application describes the application's middlewares around a handler.
+type Application struct {
+	// None is set if there are known to be none.
+	None bool
+	// Probe is the setting ProbeMiddlewares, which lets them see a success for an unprocessed message.
+	Probe bool
+}
+
 // Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the
 // following stages, which keep a [delivery.Probe] from the handler.
 type Attempts interface {
@@ -79,6 +90,8 @@ type Attempts interface {
 	Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error)
 	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
 	StorePaused(msg *message.Message, next message.HandlerFunc) bool
+	// IsProcessed reports whether the whole message is processed or a duplicate, although a middleware has failed.
+	IsProcessed(msg *message.Message) bool
 	// NextPart is called if the application's middlewares pass on a message again in the same delivery,
 	// for example as another part of a split message. After an error, that message must not run.
 	NextPart(msg *message.Message) error
@@ -90,8 +103,8 @@ type Attempts interface {
 	ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc
 }
 
-// NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig) Attempts. Package middleware
-// sets it for package router, which keeps it out of the public API.
+// NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig, Application) Attempts. Package
+// middleware sets it for package router, which keeps it out of the public API.
 var NewAttempts any
 
 // Outer returns the stages outside the application's middlewares.
@@ -100,7 +113,7 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 	if s.SubscriberTx != nil {
 		watchTx = s.SubscriberTx.watch
 	}
-	return present(s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.DeadLetter,
+	return present(s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.deadLetter(),
 		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.outsideMiddlewares)
 }
 
@@ -129,6 +142,35 @@ func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
 	store := func(msg *message.Message) bool { return s.Attempts != nil && s.Attempts.StorePaused(msg, next) }
 	return func(msg *message.Message) ([]*message.Message, error) { return s.Pause.handle(msg, store, handle) }
 }
+
+// deadLetter returns DeadLetter, which must not publish a processed message whose middleware has failed afterward.
+// Attempts acks such a message as a duplicate.
+func (s Stages) deadLetter() message.HandlerMiddleware {
+	if s.DeadLetter == nil || s.Attempts == nil {
+		return s.DeadLetter
+	}
+	reveal := MapError(func(err error) error {
+		if hidden := (processedError{}); errors.As(err, &hidden) {
+			return hidden.cause
+		}
+		return err
+	})
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return reveal(s.DeadLetter(func(msg *message.Message) ([]*message.Message, error) {
+			produced, err := next(msg)
+			if err != nil && !inbox.Transient(err) && s.Attempts.IsProcessed(msg) {
+				err = processedError{err}
+			}
+			return produced, err
+		}))
+	}
+}
+
+// processedError hides an error from DeadLetter, which ignores transient errors.
+type processedError struct{ cause error }
+
+func (p processedError) Error() string { return p.cause.Error() }
+func (processedError) Unwrap() error   { return inbox.ErrInterrupted }
 
 func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {

@@ -146,9 +146,9 @@ type Origin struct {
 	Parts string `json:"parts,omitempty"`
 	// FromAccepted is set if the row holds the remaining parts of a message that Accept stored under DeliveredID.
 	FromAccepted bool `json:"from_accepted,omitempty"`
-	// Probed is set if the application's middlewares have passed the message on in a probe or a failed
-	// run. They may then mistake its next delivery for a duplicate.
-	Probed bool `json:"probed,omitempty"`
+	// PassedOn is set if the application's middlewares have passed the message on in a failed run or a
+	// probe. They may then mistake its next delivery for a duplicate.
+	PassedOn bool `json:"probed,omitempty"`
 	// KeyFromMessage is set if the idempotency key is unconfirmed, but was computed from the message
 	// alone and no middleware is known to change keys. A cancellation then covers the key.
 	KeyFromMessage bool `json:"key_from_message,omitempty"`

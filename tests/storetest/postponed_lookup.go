@@ -80,14 +80,18 @@ func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
 			for _, key := range test.stored {
 				b.postpone(t, t.Context(), failedWithKey(unique(key), unique(key)), never)
 			}
-			var lane delivery.Lane
-			kept, _, err := b.postponer().Behind(b.routed(t.Context(), delivery.Details{
+			details := delivery.Details{
 				RecordKeys: delivery.RecordKeys{Record: unique(record), Partition: unique(partition)},
-				Queueing:   delivery.Queueing{KeepIdentical: redelivery, Lane: &lane},
-			}), failedWithKey(unique("new"), unique(test.own)))
+				Queueing:   delivery.Queueing{KeepIdentical: redelivery},
+			}
+			p := failedWithKey(unique("new"), unique(test.own))
+			kept, _, err := b.postponer().Behind(b.routed(t.Context(), details), p)
 			require.NoError(t, err)
 			assert.Equal(t, test.want != "", kept, "%+v", test)
-			assert.Equal(t, delivery.Lane{Empty: !kept, Merged: test.own == record && test.want == partition}, lane, "%+v", test)
+			lane, err := delivery.LanesOf(b.postponer()).Lane(t.Context(), p, details)
+			require.NoError(t, err)
+			assert.Equal(t, !kept, lane.Head == "", "%+v", test)
+			assert.Equal(t, test.own == record && test.want == partition, lane.Merged, "%+v", test)
 			if kept {
 				require.NoError(t, b.postponer().Retire(t.Context(), plainKey(unique(test.want))))
 				kept, _, err = b.postponer().Behind(t.Context(), failedWithKey(unique("next"), unique(test.want)))

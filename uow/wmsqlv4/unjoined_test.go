@@ -242,10 +242,10 @@ func TestA16_JoinedTransactionBelowTheHandlersIsolation(t *testing.T) {
 func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 	t.Parallel()
 	shared := newSite(t)
-	start := func(t *testing.T, s site, m message.HandlerMiddleware) service {
+	start := func(t *testing.T, s site, cfg router.SubscriberConfig, m message.HandlerMiddleware) service {
 		s.publish(t, standardSchema, s.id(0))
 		v := s.newService(t, "sql", false)
-		v.AddConsumerHandler(s.topic, s.topic, v.subscriber, writeDirectly).AddMiddleware(m)
+		v.AddConsumerHandler(s.topic, s.topic, router.Configure(v.subscriber, cfg), writeDirectly).AddMiddleware(m)
 		run(t, v.Router)
 		s.awaitOffset(t, 1, v.log)
 		return v
@@ -253,7 +253,7 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 	t.Run("poison queue", func(t *testing.T) {
 		s := shared.forTopic("poison")
 		var poisoned atomic.Int32
-		v := start(t, s, func(next message.HandlerFunc) message.HandlerFunc {
+		v := start(t, s, router.SubscriberConfig{ProbeMiddlewares: true}, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				if _, err := next(msg); err != nil {
 					poisoned.Add(1)
@@ -265,10 +265,28 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 		require.Zero(t, poisoned.Load())
 		require.NotContains(t, v.log.String(), "handler_error_swallowed")
 	})
+	t.Run("filtered poison queue and claim check", func(t *testing.T) {
+		s := shared.forTopic("claimed")
+		var successes, poisoned atomic.Int32
+		v := start(t, s, router.SubscriberConfig{}, func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				_, err := next(msg)
+				if err == nil {
+					successes.Add(1)
+				} else if middleware.ShouldDeadLetter(err) {
+					poisoned.Add(1)
+				}
+				return nil, err
+			}
+		})
+		s.requireOnce(t, 1)
+		require.EqualValues(t, 1, successes.Load(), "%s", v.log)
+		require.Zero(t, poisoned.Load())
+	})
 	t.Run("deduplicator", func(t *testing.T) {
 		s := shared.forTopic("deduplicated")
 		var seen atomic.Bool
-		v := start(t, s, func(next message.HandlerFunc) message.HandlerFunc {
+		v := start(t, s, router.SubscriberConfig{}, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				if seen.Swap(true) {
 					return nil, nil

@@ -3,6 +3,7 @@ package control_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,12 +19,12 @@ import (
 
 // startChangedID starts a consumer whose MessageID function returns the part of the UUID before the
 // slash, until a middleware has run. "x" and "x/2" therefore share the delivered ID "x".
-func startChangedID(t *testing.T, s stores, handle message.NoPublishHandlerFunc, inner ...message.HandlerMiddleware) *pauseBroker {
+func startChangedID(t *testing.T, s stores, probe bool, handle message.NoPublishHandlerFunc, inner ...message.HandlerMiddleware) *pauseBroker {
 	t.Helper()
 	type decoded struct{}
 	broker := newPauseBroker(1)
 	cfg := router.SubscriberConfig{
-		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}},
+		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}}, ProbeMiddlewares: probe,
 		MessageID: func(msg *message.Message) string {
 			if msg.Context().Value(decoded{}) != nil {
 				return msg.UUID
@@ -53,17 +54,21 @@ func (b *pauseBroker) sendAndAwaitAcks(t *testing.T, ids ...string) {
 }
 
 func TestF1_ChangedIDIsNoDuplicateOfAProcessedMessage(t *testing.T) {
-	onAllStores(t, func(t *testing.T, s stores) {
-		var runs pauseRuns
-		broker := startChangedID(t, s, runs.handle)
-		broker.sendAndAwaitAcks(t, "x")
-		pauseBilling(t, s)
-		broker.sendAndAwaitAcks(t, "x/2", "x", "x/3", "x/2")
-		require.EqualValues(t, 2, pauseStored(t, s).Waiting)
-		require.Equal(t, []string{"x"}, runs.list())
-		pauseEnd(t, s)
-		require.Equal(t, []string{"x", "x/2", "x/3"}, runs.await(t, 3))
-	})
+	for probe, rows := range map[bool]int{true: 2, false: 3} {
+		t.Run(fmt.Sprint("probe ", probe), func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, s stores) {
+				var runs pauseRuns
+				broker := startChangedID(t, s, probe, runs.handle)
+				broker.sendAndAwaitAcks(t, "x")
+				pauseBilling(t, s)
+				broker.sendAndAwaitAcks(t, "x/2", "x", "x/3", "x/2")
+				require.EqualValues(t, rows, pauseStored(t, s).Waiting)
+				require.Equal(t, []string{"x"}, runs.list())
+				pauseEnd(t, s)
+				require.Equal(t, []string{"x", "x/2", "x/3"}, runs.await(t, 3))
+			})
+		})
+	}
 }
 
 func TestF1_ChangedIDIsNoDuplicateOfAWithdrawnMessage(t *testing.T) {
@@ -81,7 +86,7 @@ func TestF1_ChangedIDIsNoDuplicateOfAWithdrawnMessage(t *testing.T) {
 			inMemory(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
 				pauseBilling(t, s)
-				broker := startChangedID(t, s, runs.handle)
+				broker := startChangedID(t, s, false, runs.handle)
 				broker.sendAndAwaitAcks(t, "x")
 				require.NoError(t, withdraw(t.Context(), s))
 				broker.sendAndAwaitAcks(t, "x", "x/2")
@@ -97,7 +102,7 @@ func TestF1_ChangedIDDoesNotReplaceAStoredMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		var failed atomic.Bool
-		broker := startChangedID(t, s, func(msg *message.Message) error {
+		broker := startChangedID(t, s, false, func(msg *message.Message) error {
 			if msg.UUID == "x" && !failed.Swap(true) {
 				return errors.New("planned")
 			}
@@ -116,7 +121,7 @@ func TestF1_PossibleDuplicateIsHeldIfAMiddlewareFails(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
 		var broken atomic.Bool
-		broker := startChangedID(t, s, runs.handle, func(next message.HandlerFunc) message.HandlerFunc {
+		broker := startChangedID(t, s, true, runs.handle, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				if broken.Load() {
 					return nil, errors.New("planned")

@@ -25,7 +25,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// TestB16_FilledInIDsMatchModel delivers events to a middleware that sets their UUID, which Strict rejects.
+// TestB16_FilledInIDsMatchModel delivers events to a middleware that sets their UUID, which Strict rejects by default.
 // The middleware may also split events into two parts, and keep the UUID for the first. With or without Strict:
 //   - Every delivery is acked, so it cannot block a partition.
 //   - Every event is dead or has all its effects, and no effect is repeated.
@@ -89,6 +89,7 @@ type fillMachine struct {
 	configure func(*router.Config, *router.SubscriberConfig) // may be nil
 	logger    watermill.LoggerAdapter
 	strict    bool
+	accepts   bool // Strict accepts changed IDs
 	delivered map[string]bool
 	dead      []deadEvent // from the last check
 
@@ -162,6 +163,9 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 		Retry:  router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
 		OnDead: func(ctx context.Context, dead inbox.Dead) error { return m.commit(ctx, "hook "+string(dead.Payload)) },
 	}, router.SubscriberConfig{Ordered: router.Off}
+	if m.accepts {
+		cfg.AcceptWarnings = append(cfg.AcceptWarnings, "middleware_changes_message_id")
+	}
 	switch m.mode {
 	case "shared":
 		sub.Batch = 4
@@ -242,9 +246,9 @@ func (m *fillMachine) step(t *rapid.T) {
 	event := pick(t, "a", "a", "b", unsplit)
 	failures := []string{"", "", "handler", "part " + event + "-2", "end"}
 	m.mu.Lock()
-	// Without Strict, the contract does not cover a failure after the delivered ID until the middleware
-	// has split a message; see TestA4_FailureAfterAWholeMessageIsAcked.
-	if !m.keepsID || m.hasSplit || m.strict {
+	// Unless Strict accepts changed IDs, the contract does not cover a failure after the delivered ID until the
+	// middleware has split a message; see TestA4_FailureAfterAWholeMessageIsAcked.
+	if !m.keepsID || m.hasSplit || m.strict && m.accepts {
 		failures = append(failures, "after", "after", "after, then middleware")
 	}
 	m.mu.Unlock()
@@ -253,6 +257,7 @@ func (m *fillMachine) step(t *rapid.T) {
 	}
 	switch {
 	case oneIn(t, 4):
+		m.accepts = m.keepsID && oneIn(t, 2)
 		m.restart(t, !m.strict && oneIn(t, 2))
 	case len(m.dead) > 0 && oneIn(t, 2):
 		m.replay(t, pick(t, m.dead...), pick(t, append(failures, "middleware", "middleware")...))

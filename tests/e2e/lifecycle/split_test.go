@@ -66,6 +66,7 @@ func TestA4_FailureAfterAWholeMessageIsAcked(t *testing.T) {
 
 func TestA27_StrictKeepsTheFirstSplitMessage(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
+		m.accepts = true
 		m.restart(t, true)
 		m.deliver(t, "a", "after")
 		m.accept(t, "b", "after")
@@ -85,6 +86,7 @@ func TestA27_StrictKeepsAFirstSplitMessageThatStaysInTheBroker(t *testing.T) {
 		m.configure = func(cfg *router.Config, sub *router.SubscriberConfig) {
 			cfg.Retry.Pauses, sub.Ordered = []time.Duration{}, router.On
 		}
+		m.accepts = true
 		m.restart(t, true)
 		m.deliver(t, "a", "after, then middleware")
 		m.check(t)
@@ -105,6 +107,7 @@ func TestB6_NackBetweenPartsKeepsTheMessage(t *testing.T) {
 func TestA27_StrictKeepsAnAcceptedMessageAtShutdown(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
 		m.configure = func(cfg *router.Config, _ *router.SubscriberConfig) { cfg.CloseTimeout = time.Millisecond }
+		m.accepts = true
 		m.restart(t, true)
 		arrived, resume := m.stopAt("after")
 		resume()
@@ -125,6 +128,7 @@ func TestA19_OutageBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
 	logger := watermill.NewCaptureLogger()
 	m.logger = logger
 	defer func() { require.NoError(t, m.sys.stop()) }()
+	m.accepts = true
 	m.restart(t, true)
 	arrived, resume := m.stopAt("after")
 	defer resume()

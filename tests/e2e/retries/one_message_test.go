@@ -90,6 +90,7 @@ var idFromHeader = before(func(m *message.Message) error {
 
 func TestB11_B14_DelayedCopiesAreOneMessage(t *testing.T) {
 	withDelays(t, func(t *testing.T, a *app, delay delay) {
+		a.sub.ProbeMiddlewares = true
 		h := a.addHook()
 		a.failPermanently()
 		b, release := delay(a, idFromHeader)
@@ -107,6 +108,7 @@ func TestB11_B14_DelayedCopiesAreOneMessage(t *testing.T) {
 
 func TestF3_DelayedMessageIsCanceledWithItsRealIdentity(t *testing.T) {
 	withDelays(t, func(t *testing.T, a *app, delay delay) {
+		a.sub.ProbeMiddlewares = true
 		type tenantKey struct{}
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			tenant, _ := m.Context().Value(tenantKey{}).(string)
@@ -146,6 +148,7 @@ func TestF1_DelayKeepsTheFirstPayloadAndItsCorrection(t *testing.T) {
 
 func TestF1_ProbeIsNoFailureForMiddlewares(t *testing.T) {
 	withDelays(t, func(t *testing.T, a *app, delay delay) {
+		a.sub.ProbeMiddlewares = true
 		var poisoned recorder
 		poison, err := wm.PoisonQueueWithFilter(&poisoned, "poison", func(err error) bool { return !strings.Contains(err.Error(), errDown.Error()) })
 		require.NoError(t, err)
@@ -191,6 +194,7 @@ func TestF1_NewProcessWithoutAKeyFunctionIsNotProbed(t *testing.T) {
 
 func TestF1_ProbeWritesNoRowOfASecondInbox(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
+		a.sub.ProbeMiddlewares = true
 		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "all handlers" }}
 		b, release := pausing(a, middleware.UnitOfWork(a.store.UnitOfWork(), middleware.UnitOfWorkConfig{}), middleware.Inbox(a.store, cfg))
 		b.send(msg("a"))
@@ -201,6 +205,7 @@ func TestF1_ProbeWritesNoRowOfASecondInbox(t *testing.T) {
 
 func TestF1_FailedProbeIsRemembered(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
+		a.sub.ProbeMiddlewares = true
 		var seen atomic.Bool
 		b, release := pausing(a, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
@@ -232,6 +237,7 @@ func TestF1_RenamedConsumerStoresConcurrentPausedMessages(t *testing.T) {
 
 func TestF1_MiddlewareThatRemembersTheProbeLosesNoMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
+		a.sub.ProbeMiddlewares = true
 		h := a.addHook()
 		var seenAt time.Time
 		b, release := pausing(a, func(next message.HandlerFunc) message.HandlerFunc {

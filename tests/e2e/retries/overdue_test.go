@@ -58,6 +58,7 @@ func TestB6_RedeliveriesEndAfterATimeout(t *testing.T) {
 		for _, count := range []string{"1", "2"} { // the redelivery has equal or new metadata
 			t.Run(name+"/"+count, func(t *testing.T) {
 				inMemory(t, func(t *testing.T, a *app) {
+					a.sub.ProbeMiddlewares = count == "2"
 					a.disableRetries()
 					a.handler = untilCanceled
 					runs := a.countRuns()
@@ -94,6 +95,7 @@ func TestB6_RedeliveriesEndAfterAMiddlewareTimeout(t *testing.T) {
 
 func TestB6_FailedProbeDoesNotReviveAnOverdueMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
+		a.sub.ProbeMiddlewares = true
 		a.disableRetries()
 		a.handler = untilCanceled
 		var calls atomic.Int32
@@ -131,6 +133,7 @@ func TestB6_MiddlewaresSeeOnlyTheTimeoutOfAnOverdueMessage(t *testing.T) {
 	for name, id := range map[string]string{"same ID": "a", "changed ID": "b"} {
 		t.Run(name, func(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
+				a.sub.ProbeMiddlewares = id == "a"
 				a.handler = func(m *message.Message) error {
 					if a.down.Load() {
 						return errors.Join(untilCanceled(m), errDown)
@@ -191,6 +194,7 @@ func TestB6_PoisonQueueGetsNoCopyOfASuccessfulRedelivery(t *testing.T) {
 
 func TestB6_RedeliveriesEndAfterASlowProbe(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
+		a.sub.ProbeMiddlewares = true
 		a.disableRetries()
 		a.handler = untilCanceled
 		var calls atomic.Int32
@@ -210,6 +214,7 @@ func TestB6_RedeliveriesEndAfterASlowProbe(t *testing.T) {
 // Watermill's Retry replaces the handler's error with the cause of the canceled context.
 func TestB6_PoisonQueueGetsNoCopyOfAnOverdueMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
+		a.sub.ProbeMiddlewares = true
 		a.handler = untilCanceled
 		var poisoned recorder
 		poison, err := wm.PoisonQueueWithFilter(&poisoned, "poison", func(err error) bool { return !errors.Is(err, context.DeadlineExceeded) })

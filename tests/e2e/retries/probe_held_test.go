@@ -38,6 +38,7 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoHeldMessage(t *testing.T) {
 	for _, end := range []string{"resumed", "stored"} {
 		t.Run(end, func(t *testing.T) {
 			inMemory(t, func(t *testing.T, a *app) {
+				a.sub.ProbeMiddlewares = true
 				var full, seen atomic.Bool
 				store := a.store.(*inboxstore.Memory)
 				a.cfg.Inbox, a.sub.OrderingKey = fullQueue{store, &full}, nil

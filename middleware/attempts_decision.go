@@ -1,0 +1,227 @@
+package middleware
+
+import (
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+)
+
+// This file decides what a failed delivery means. It reads no state and writes none.
+
+// A failure holds the facts about a failed delivery.
+type failure struct {
+	kind   failureKind
+	cause  error
+	source source
+
+	// attempts is the number of failed deliveries, including this delivery. It is 1 until the store has counted.
+	attempts int
+	// counted is set if the store has already counted this delivery, for example with CountBeforeStart.
+	counted bool
+	// nacks is the number of uncounted failures that the handler has caused, including this failure.
+	nacks int
+
+	badID     bool // the message ID is missing or cannot be stored
+	badKey    bool // the ID or another field of the key is invalid, so the store rejects every write
+	duplicate bool // the message is processed, accepted or canceled
+	nackSent  bool // the handler's nack has reached the subscriber
+	// mayBeProcessed is set if the message must be kept although its effects may have committed.
+	mayBeProcessed bool
+
+	inPlace     bool // a held delivery cannot move to the retry queue
+	crowded     bool // a held delivery is delaying other messages
+	queueFailed bool // the retry queue has not taken the message
+}
+
+type failureKind int
+
+const (
+	failedRun  failureKind = iota // the stages have returned the cause
+	invalid                       // the message is known to have no valid ID
+	crashed                       // the last attempt was counted in advance, and never finished
+	swallowed                     // a middleware has acked a stored message whose handler had failed
+	dropped                       // a middleware has acked a message that it passed on earlier; see errDropped
+	reused                        // another payload has taken the message's ID
+	hookFailed                    // the dead hook has failed
+	unfinished                    // the message must run again, and no broker or row holds it
+)
+
+// A source holds the message while its delivery is unacked.
+type source int
+
+const (
+	fromBroker source = iota
+	fromRetryQueue
+	fromAccept
+	fromNowhere // the row that the inbox has delivered is finished, so a nack would not repeat the delivery
+)
+
+// A disposition is the decision about a failure.
+type disposition struct {
+	action action
+	count  counting
+	// queue is set if the count goes through the retry queue, which stores the message in the same transaction
+	// if the action is retryLater.
+	queue bool
+	// grace and early keep the failure from counting as an attempt, if it comes too soon after the first
+	// failure; see [delivery.Details.Grace] and [delivery.Details.Earliest].
+	grace, early bool
+
+	wait   time.Duration // the backoff, without jitter
+	jitter jitter
+
+	hook    hookMode
+	invalid bool          // the message may need a generated ID
+	line    logline.Error // reports the dead message
+}
+
+type action int
+
+const (
+	nack        action = iota // return the message to its source; its next delivery waits out the backoff
+	holdUnacked               // keep the delivery unacked during the backoff, and then run it again
+	retryLater                // store the message in the retry queue, and ack the delivery
+	markDead                  // store the message as dead, and ack the delivery
+	ackDuplicate
+)
+
+type counting int
+
+const (
+	noCount counting = iota
+	countAttempt
+	takeBack // revert the count of CountBeforeStart
+)
+
+type hookMode int
+
+const (
+	runHook hookMode = iota
+	skipHook
+	recordHook // record the hook without running it, so that it does not run after a replay either
+)
+
+type jitter int
+
+const (
+	exact   jitter = iota
+	around         // ±20%
+	atLeast        // up to 20% more
+)
+
+// apply returns wait with a random jitter.
+func (j jitter) apply(wait time.Duration) time.Duration {
+	switch j {
+	case around:
+		return wait - wait/5 + rand.N(wait/5*2+1)
+	case atLeast:
+		return wait + rand.N(wait/5+1)
+	default:
+		return wait
+	}
+}
+
+// decide returns the disposition of a failure. TestB6_Decide is its specification.
+func decide(p policy, f failure) disposition {
+	switch {
+	case f.kind == crashed:
+		return f.dead(logDeadAfterCrashes, noCount, runHook)
+	case f.kind == swallowed:
+		return f.dead(logDeadSwallowed, countAttempt, runHook)
+	case f.kind == dropped:
+		return f.dead(logDeadSwallowed, noCount, skipHook)
+	case f.kind == reused:
+		return f.dead(deadReusedLine(), noCount, skipHook)
+	case f.kind == hookFailed:
+		return backOff(disposition{count: countAttempt, queue: f.mayQueue(p.Aside || f.source != fromBroker), wait: p.unlimitedBackoff(f.attempts), jitter: around})
+	case f.kind == unfinished:
+		return backOff(disposition{queue: true, wait: p.unlimitedBackoff(1), jitter: around})
+	case f.kind == invalid, unusable(f.cause), f.badID && !inbox.Transient(f.cause):
+		d := f.dead(logDeadInvalid, noCount, runHook)
+		d.invalid = true
+		return d
+	case inbox.Transient(f.cause):
+		return decideTransient(p, f)
+	case f.badKey:
+		return disposition{action: nack}
+	case f.duplicate:
+		return disposition{action: ackDuplicate}
+	}
+	return decideAttempt(p, f)
+}
+
+// decideAttempt decides about a failure that counts as an attempt.
+func decideAttempt(p policy, f failure) (d disposition) {
+	requested := RetryAfter(f.cause)
+	switch {
+	case IsPermanent(f.cause):
+		d = f.dead(logDeadPermanently, countAttempt, runHook)
+	case p.MaxAttempts > 0 && f.attempts >= p.MaxAttempts:
+		d = f.dead(logDeadAfterAttempts, countAttempt, runHook)
+	case min(requested, p.Longest) > 0:
+		d = disposition{count: countAttempt, wait: min(requested, p.Longest), jitter: atLeast}
+	case len(p.Pauses) > 0:
+		d = disposition{count: countAttempt, wait: p.scheduled(f.attempts), jitter: around}
+	default:
+		d = disposition{count: countAttempt}
+	}
+	d.queue = f.mayQueue(p.Aside)
+	d.grace = requested > 0 && !f.crowded
+	// A broker can redeliver a message before its backoff has elapsed: if the message stays unacked and moves to
+	// another process, or if its ack arrives too late.
+	unacked := !d.queue && (f.inPlace || f.queueFailed)
+	d.early = len(p.Pauses) > 0 && !f.counted && requested == 0 && (unacked || errors.Is(f.cause, delivery.ErrAckDeadline))
+	return backOff(d)
+}
+
+// decideTransient decides about a failure that does not count. If the handler has caused it, the message backs off,
+// because its next delivery would probably end in the same way.
+func decideTransient(p policy, f failure) (d disposition) {
+	if f.counted {
+		d.count = takeBack
+	}
+	nacked := errors.Is(f.cause, errNacked)
+	// The inbox subscriber applies its MinRetry and MaxRetry to an accepted message.
+	if !nacked && !errors.As(f.cause, new(spoiledError)) || f.badKey || f.source == fromAccept {
+		return d
+	}
+	d.wait = p.unlimitedBackoff(f.nacks)
+	switch {
+	case !nacked || f.nackSent: // a rolled-back transaction must return to its subscriber immediately
+	case f.mayQueue(p.Aside || f.source != fromBroker):
+		d.action, d.queue, d.jitter = retryLater, true, around
+	case f.source == fromBroker:
+		d.action = holdUnacked
+	default:
+		d.wait = 0
+	}
+	return d
+}
+
+// backOff chooses where a message waits out d.wait.
+func backOff(d disposition) disposition {
+	switch {
+	case d.wait <= 0:
+	case d.queue:
+		d.action = retryLater
+	default:
+		d.action = holdUnacked
+	}
+	return d
+}
+
+// mayQueue reports whether the message may wait in the retry queue. usually is the answer without an incident.
+func (f failure) mayQueue(usually bool) bool {
+	return !f.queueFailed && (usually || f.crowded || f.source == fromNowhere)
+}
+
+func (f failure) dead(line logline.Error, count counting, hook hookMode) disposition {
+	if f.mayBeProcessed {
+		hook = recordHook
+	}
+	return disposition{action: markDead, count: count, hook: hook, line: line}
+}

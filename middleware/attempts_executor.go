@@ -1,0 +1,421 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+)
+
+// executor runs one delivery in [Attempts]. After a failure, [decide] chooses the outcome, the writer stores it,
+// and the executor waits if necessary.
+type executor struct {
+	job
+	next message.HandlerFunc
+
+	seam     seam
+	writer   writer
+	holder   holder
+	queuer   queuer
+	deadline deadline
+
+	rowID string // the ID under which the failed message was stored
+}
+
+// newExecutor replaces the context of msg. The caller restores it.
+func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFunc) *executor {
+	e := &executor{job: job{attemptsStage: a, msg: msg, record: a.ids.Enter(msg)}, next: next}
+	j := &e.job
+	j.number.Context, j.number.executor = msg.Context(), e
+	j.ctx = &j.number
+	msg.SetContext(j.ctx)
+	j.policy = j.newPolicy()
+	details := &j.record.Details
+	details.KeepPayloads = a.keeper != nil && j.record.Delivery.Stored == nil
+	if details.OrderingKey = j.policy.OrderingKey; details.OrderingKey != "" {
+		details.TopicKey, details.RecordKeys = j.record.Delivery.Hold.TopicKey, j.record.Delivery.Hold.RecordKeys
+	}
+	e.writer, e.holder = writer{j}, newHolder(j)
+	e.queuer, e.deadline = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}, deadline{job: j}
+	e.seam.init(e)
+	return e
+}
+
+// executorOf returns the executor of the delivery of msg, or nil.
+func executorOf(msg *message.Message) *executor {
+	if n, _ := msg.Context().Value(attemptKey{}).(*attemptContext); n != nil && n.executor.record.Delivery == delivery.Of(msg) {
+		return n.executor
+	}
+	return nil
+}
+
+// run handles the delivery. If an earlier message with the same ordering key is unprocessed, it
+// stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
+// again after a failure whose backoff ends during this delivery.
+func (e *executor) run() (_ []*message.Message, err error) {
+	defer func() { err = e.finish(err) }()
+	if e.deadline.applies() {
+		if !e.deadline.awaitEarlier(e.holder.until) {
+			return nil, errOverlap
+		}
+		defer e.deadline.leave()
+	}
+	if e.queuer.rescue() {
+		return nil, nil
+	}
+	if kept, err := e.deadline.keepOverdue(); kept || err != nil {
+		return nil, err
+	}
+	if kept, err := e.queuer.storeIfBlocked(); kept || err != nil {
+		return nil, err
+	}
+	if !e.holder.awaitBackoff() {
+		return nil, errHeld
+	}
+	for {
+		produced, err := e.deliver()
+		if !errors.Is(err, errDue) {
+			if err == nil {
+				e.deadline.noteOverdue(e.rowID)
+				e.unacked.forget(e.record.Key)
+			}
+			return produced, err
+		}
+		e.record.Entered.Restore(e.msg)
+	}
+}
+
+var (
+	// errDue tells run that a failed delivery has waited out its backoff in the process, so the
+	// handler should run again.
+	errDue = errors.New("the message's retry is due")
+	// errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited
+	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
+	errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
+
+	errBegun     = errors.New("the delivery started but did not finish; the process may have crashed")
+	errSwallowed = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
+	// errDropped is the error of a message that a middleware acks after it has passed the message on. The middleware
+	// may have mistaken that run for a success, so the ack could lose the message. It may also be a filter, so the
+	// message is dead without a retry or the dead hook.
+	errDropped = errors.New("a middleware acked the message without calling the handler, although it passed the message on earlier; " +
+		"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
+)
+
+// deliver calls next once and acts on the result.
+func (e *executor) deliver() ([]*message.Message, error) {
+	counted, ok, err := e.begin()
+	if !ok {
+		return nil, err
+	}
+	d := e.record.Delivery
+	d.Report(delivery.Unknown, nil)
+	sighting := e.payloads.Arrive(d)
+	produced, mixed, err := e.call(sighting)
+	e.msg.SetContext(e.ctx)
+	if mixed {
+		warnIfReused(&e.job, sighting, err)
+	}
+	if err != nil {
+		return nil, e.afterError(sighting, err, counted)
+	}
+	switch outcome, cause := d.Outcome(); {
+	case outcome == delivery.Unknown && (e.record.Details.PassedOn || d.PassedOn.Load()):
+		_, err = e.settle(e.names.Failed(e.ctx), e.failure(dropped, errDropped, false))
+		return nil, err
+	case outcome == delivery.Unknown && d.HasInbox:
+		d.Report(delivery.Filtered, nil)
+		e.queuer.retireCopy()
+	case outcome != delivery.Failed:
+		e.queuer.retireCopy()
+	case d.Stored == nil:
+	case d.Stored.OnlyWaited(): // the ack means the same as on a delivery from the broker
+		d.Stored.Dropped.Store(true)
+	default:
+		return produced, e.afterSwallowed(cause, counted)
+	}
+	if counted {
+		e.writer.forget(e.record.Key)
+	}
+	if e.keeper != nil {
+		err = e.keeper.keepSkipped(e, sighting)
+	}
+	return produced, err
+}
+
+// call runs the following stages. mixed reports whether the message's ID has arrived with several payloads.
+func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed bool, err error) {
+	if e.keeper != nil && e.keeper.maySupersede(e.record.Delivery, s) {
+		return e.keeper.call(e, s)
+	}
+	defer func() { mixed = e.payloads.Leave(s, e.record.Delivery) }()
+	produced, err = e.seam.run(e.next)
+	return produced, false, err
+}
+
+// begin starts an attempt, and reports whether it was counted in advance. If ok is false, the message is
+// dead instead, and err is the result of the delivery.
+func (e *executor) begin() (counted, ok bool, err error) {
+	if d := e.record.Delivery; d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
+		cause := errors.New(d.Stored.Invalid)
+		d.Report(delivery.Failed, cause)
+		_, err = e.settle(e.record, e.failure(invalid, cause, false))
+		return false, false, err
+	}
+	begun := e.writer.countBeforeStart()
+	e.number.start(begun)
+	if begun > e.policy.MaxAttempts && begun > 0 {
+		if err := e.seam.reload(countTimeout); err != nil {
+			return true, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		}
+		f := e.failure(crashed, errBegun, true)
+		f.attempts = begun - 1
+		if _, err := e.settle(e.names.Failed(e.ctx), f); !errors.Is(err, inbox.ErrInFlight) {
+			return true, false, err
+		}
+		// The earlier delivery did not crash; it is still running. Continue to the inbox
+		// middleware, which detects the concurrent delivery and keeps the handler from running
+		// twice.
+	}
+	return begun > 0, true, nil
+}
+
+// failure returns the facts that are known before any query.
+func (e *executor) failure(kind failureKind, cause error, counted bool) failure {
+	f := failure{kind: kind, cause: cause, counted: counted, attempts: 1, inPlace: e.holder.crowded == nil}
+	if stored := e.record.Delivery.Stored; stored != nil && stored.Key.Claim != nil {
+		f.source = fromAccept
+	} else if stored != nil {
+		f.source = fromRetryQueue
+	}
+	return f
+}
+
+// afterError returns the result of a delivery for which next has returned cause.
+func (e *executor) afterError(s identity.Sighting, cause error, counted bool) error {
+	e.record.Delivery.Report(delivery.Failed, cause)
+	defer e.summaries.Invalidate() // a run that outlasts the delivery can overwrite that outcome
+	if done, err := e.seam.afterError(cause); done {
+		return err
+	}
+	switch {
+	case errors.Is(cause, inbox.ErrPhantom) && unsent(e.msg, e.record.Key) && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)):
+		_, err := e.settle(e.record, e.failure(invalid, unusableKey{inbox.ErrNoMessageID}, false))
+		return err
+	case inbox.Transient(cause) && !unusable(cause):
+		return e.afterTransient(e.failure(failedRun, cause, counted))
+	}
+	e.deadline.setFailing(true)
+	defer e.deadline.setFailing(false)
+	r := e.names.Failed(e.ctx)
+	counted = counted && r.Key.MessageID == e.record.Key.MessageID // countBeforeStart counts under the delivered ID
+	r, err := e.settleRun(r, e.failure(failedRun, cause, counted))
+	if err != nil || e.keeper == nil {
+		return err
+	}
+	return e.keeper.keepFailed(e, s, r)
+}
+
+// afterTransient acts on a failure that does not count. It names the message only if it must be stored.
+func (e *executor) afterTransient(f failure) error {
+	key := e.record.Key
+	f.badKey, f.nacks, f.nackSent = key.Validate() != nil, e.nacks.get(key)+1, unlessNacked(e.record.Delivery.Message, nil) != nil
+	d := decide(e.policy, f)
+	if f.counted = false; d.count == takeBack {
+		e.writer.uncount()
+	}
+	if d.wait > 0 {
+		e.nacks.set(key, f.nacks)
+	}
+	if d.action != nack {
+		logHandlerFailed.Log(e.cfg.Logger, f.cause, fields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
+	}
+	if d.action == retryLater {
+		_, err := e.settle(e.names.Failed(e.ctx), f)
+		return err
+	}
+	return e.carryOut(result{failure: f, disposition: d})
+}
+
+// afterSwallowed marks a message from the inbox as dead after a middleware has swallowed its
+// handler's error. The inbox subscriber would do that when it receives the ack. Doing it here stores
+// the message's confirmed key, and gives the hook the delivery's trace and the usual retries.
+func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
+	cause := errSwallowed
+	if handlerErr != nil {
+		cause = fmt.Errorf("%w: %s", cause, handlerErr.Error())
+	}
+	if done, err := e.seam.afterSwallowed(Permanent(cause)); done {
+		return err
+	}
+	if _, err := e.settle(e.names.Failed(e.ctx), e.failure(swallowed, cause, counted)); !errors.Is(err, delivery.ErrDuplicate) {
+		return err
+	}
+	return nil
+}
+
+// settleRun is like settle, but first checks the key of r. Without the check for a duplicate, a duplicate that
+// fails in an application's middleware would be counted as a failure.
+func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, error) {
+	if f.badKey = r.Key.Validate() != nil; f.badKey {
+		f.badID = !identity.ValidID(r.Key.MessageID)
+	}
+	if decide(e.policy, f).count == countAttempt {
+		var key inbox.Key
+		var firsts *inbox.Firsts
+		key, f.duplicate = e.names.Duplicate(r, func(key inbox.Key) bool {
+			ctx, cancel := e.storeContext(r)
+			defer cancel()
+			ctx, firsts = inbox.WithFirsts(ctx)
+			return e.isKnown(ctx, key)
+		})
+		if f.duplicate {
+			skip(e.msg, e.metrics, key, firsts, e.cfg.Logger)
+		}
+	}
+	return e.settle(r, f)
+}
+
+// settle stores the outcome of a failure, and carries it out. It returns the record as it was stored, and a nil
+// error if the delivery can be acked.
+func (e *executor) settle(r identity.Record, f failure) (identity.Record, error) {
+	res, err := e.writer.write(r, f)
+	var hookErr delivery.DeadHookError
+	switch {
+	case errors.As(err, &hookErr):
+		return res.record, e.retryDeadHook(res, hookErr)
+	case err != nil:
+		return res.record, errors.Join(res.cause, err)
+	}
+	return res.record, e.carryOut(res)
+}
+
+// carryOut waits as a stored result requires. It returns nil if the delivery can be acked.
+func (e *executor) carryOut(res result) error {
+	if res.queueFailed {
+		e.holder.stay()
+	}
+	key := e.record.Key
+	switch res.action {
+	case ackDuplicate:
+		return nil
+	case markDead:
+		e.rowID = res.rowID
+		return nil
+	case retryLater:
+		e.rowID = res.rowID
+		e.queuer.delayAck()
+		return nil
+	case nack, holdUnacked:
+	}
+	if res.count == countAttempt {
+		e.unacked.set(key, res.attempts)
+	}
+	if res.action == holdUnacked {
+		return e.hold(res)
+	}
+	if res.wait > 0 {
+		e.backoffs.begin(key, res.wait, true)
+	}
+	return res.cause
+}
+
+// hold keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If the wait delays
+// other messages (see RetryPolicy.Crowded), hold moves the message to the retry queue, and returns nil.
+func (e *executor) hold(res result) error {
+	wait, counts := e.writer.backoff(res.disposition), res.count == countAttempt
+	if counts {
+		e.writer.logNextTry(res.record, res.attempts, wait, res.cause)
+	}
+	end := e.holder.backOff(wait)
+	if end == holdCrowded {
+		if !counts {
+			res.record = e.names.Failed(e.ctx)
+		}
+		res.crowded, res.queueFailed = true, false
+		if moved, err := e.writer.postpone(res.record, res.failure); err == nil && moved.action == retryLater {
+			e.rowID = moved.rowID
+			e.backoffs.clear(e.record.Key)
+			return nil
+		}
+		e.holder.stay()
+		wait, _ = e.backoffs.remaining(e.record.Key)
+		end = e.holder.backOff(wait)
+	}
+	switch {
+	case end != holdElapsed:
+		return res.cause
+	case !counts: // a nack cannot be undone, so the pipeline must copy the message again
+		e.record.Delivery.HoldUntil = e.holder.until
+		return pipeline.ErrNackDue
+	case unlessNacked(e.msg, nil) != nil: // the broker redelivers a nacked message
+		return res.cause
+	}
+	return errDue
+}
+
+// retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
+func (e *executor) retryDeadHook(dead result, hookErr error) error {
+	r, f := dead.record, dead.failure
+	logDeadHookFailed.Log(e.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
+	// The cause is not wrapped, because a permanent error or a requested delay no longer applies.
+	f.kind, f.cause = hookFailed, fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
+	res, err := e.writer.write(r, f)
+	if !errors.Is(err, inbox.ErrInFlight) { // after any other error, the delivery is held
+		if err = e.carryOut(res); err == nil {
+			return nil
+		}
+	}
+	if dead.randomID { // the next attempt gets another ID, so the count would remain
+		e.writer.forget(r.Key)
+	}
+	if errors.Is(err, errDue) {
+		return err
+	}
+	// The error is transient, so that the message is requeued where a nack would discard it.
+	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, errors.Join(hookErr, dead.cause))
+}
+
+// finish returns the result of a delivery.
+func (e *executor) finish(err error) error {
+	d := e.record.Delivery
+	if outcome, _ := d.Outcome(); err == nil && outcome != delivery.Failed {
+		e.nacks.forget(e.record.Key)
+	}
+	if err != nil && e.storeBeforeNack(err) {
+		err = nil
+	}
+	if !d.Hold.Arrived.IsZero() {
+		if outcome, _ := d.Outcome(); err != nil || outcome != delivery.Handled && outcome != delivery.Filtered {
+			e.summaries.Invalidate()
+		}
+	}
+	return err
+}
+
+// storeBeforeNack stores the message if the delivery is ending, and a nack after cause would discard a message
+// that the broker should redeliver. That can break the order. It reports whether the delivery can be acked.
+func (e *executor) storeBeforeNack(cause error) bool {
+	if d := e.record.Delivery; d.Discards == nil || !d.Discards(cause) || errors.Is(cause, inbox.ErrPhantom) || !e.canStore() {
+		return false
+	}
+	select {
+	case <-e.policy.Ending:
+	case <-e.ctx.Done():
+	default:
+		return false // the pipeline holds the message
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), countTimeout)
+	defer cancel()
+	e.record.Entered.Restore(e.msg)
+	_ = e.seam.reload(time.Second) // force logs an unavailable database
+	return e.queuer.force(ctx, e.names.Failed(ctx), e.policy.OrderingKey)
+}

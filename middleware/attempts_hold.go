@@ -1,0 +1,144 @@
+package middleware
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
+)
+
+// holder keeps a delivery unacked while it waits.
+type holder struct {
+	*job
+	// until is when the delivery must stop waiting, so that the broker's ack timeout does not expire.
+	until time.Time
+	// crowded is RetryPolicy.Crowded. It is nil if the message cannot move to the retry queue.
+	crowded <-chan struct{}
+}
+
+// newHolder starts the hold limit. A run after [pipeline.ErrNackDue] keeps the limit of the previous run,
+// because the message has stayed unacked.
+func newHolder(j *job) holder {
+	d := j.record.Delivery
+	h := holder{job: j, until: d.HoldUntil, crowded: j.policy.Crowded}
+	if h.until.IsZero() {
+		h.until = time.Now().Add(cmp.Or(j.policy.Hold, defaultHold))
+	} else {
+		d.HoldUntil = time.Time{}
+	}
+	return h
+}
+
+// stay makes the delivery wait unacked from now on, even if that delays other messages.
+func (h *holder) stay() { h.crowded = nil }
+
+// awaitBackoff waits out the backoff that an earlier delivery started, and reports whether the handler
+// may run.
+func (h *holder) awaitBackoff() bool {
+	left, inPlace := h.backoffs.remaining(h.record.Key)
+	if inPlace {
+		h.stay()
+	}
+	return left <= 0 || h.wait(left) != holdInterrupted
+}
+
+// backOff is like wait, but the message's next delivery waits out the rest of delay.
+func (h *holder) backOff(delay time.Duration) holdResult {
+	h.backoffs.begin(h.record.Key, delay, h.crowded == nil)
+	end := h.wait(delay)
+	if end == holdElapsed {
+		h.backoffs.clear(h.record.Key)
+	}
+	return end
+}
+
+// wait waits for delay with the delivery unacked, and returns why the wait ended.
+func (h *holder) wait(delay time.Duration) (end holdResult) {
+	if step := testStep(h.ctx); step != nil {
+		return h.waitInTest(step, delay)
+	}
+	if slot := h.slot(); slot != nil {
+		slot.Yield()
+		defer func() {
+			if end != holdInterrupted && !slot.Resume(h.ctx) {
+				end = holdInterrupted
+			}
+		}()
+	}
+	timer := time.NewTimer(min(delay, time.Until(h.until)))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		if time.Now().Before(h.until) {
+			return holdElapsed
+		}
+	case <-h.ctx.Done():
+	case <-h.policy.Ending:
+	case <-h.crowded:
+		return holdCrowded
+	}
+	return holdInterrupted
+}
+
+// waitInTest is [holder.wait] on the clock of routertest.
+func (h *holder) waitInTest(step testhook.Step, delay time.Duration) holdResult {
+	if step.Hold(h.ctx, delay, h.policy.Ending) {
+		h.backoffs.clear(h.record.Key) // the backoff has not ended in real time
+		return holdElapsed
+	}
+	return holdInterrupted
+}
+
+// defaultHold is the default for RetryPolicy.Hold. It is below the ack timeout of most brokers.
+const defaultHold = 20 * time.Second
+
+// backoffs tracks the backoff of failed messages that remain unacked in the broker instead of moving
+// to the retry queue. A long backoff can span several redeliveries. The state is in memory, so
+// after a restart the messages are retried immediately.
+type backoffs struct {
+	ends bounded.Map[inbox.Key, backoffEnd]
+}
+
+const maxBackoffs = 10_000
+
+type backoffEnd struct {
+	time.Time
+	inPlace bool // the message cannot move to the retry queue
+}
+
+func (p *backoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
+	stale := time.Now().Add(-time.Hour) // another replica has probably handled the message
+	p.ends.DeleteFunc(func(end backoffEnd) bool { return end.Before(stale) })
+	p.ends.Set(messageKey(key), backoffEnd{time.Now().Add(wait), inPlace})
+}
+
+// remaining returns the remaining backoff of a message. inPlace is true if the message must wait
+// unacked, because it cannot be moved to the retry queue.
+func (p *backoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
+	end, found := p.ends.Get(messageKey(key))
+	if !found {
+		return 0, false
+	}
+	if left = time.Until(end.Time); left <= 0 {
+		p.ends.CompareAndDelete(messageKey(key), end)
+	}
+	return max(0, left), end.inPlace
+}
+
+func (p *backoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) }
+
+// messageKey reduces a key to the consumer and message ID, which are the same in every delivery.
+func messageKey(key inbox.Key) inbox.Key {
+	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
+}
+
+// holdResult is the reason why a delivery stopped waiting for its backoff.
+type holdResult int
+
+const (
+	holdInterrupted holdResult = iota // the hold ended early; the next delivery waits out the rest
+	holdElapsed                       // the backoff has elapsed
+	holdCrowded                       // other deliveries are waiting for this delivery
+)

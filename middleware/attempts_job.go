@@ -1,0 +1,134 @@
+package middleware
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// job is one delivery in [Attempts]. The components of an [executor] share it, and use its methods to read the store.
+type job struct {
+	*attemptsStage
+	ctx    context.Context // before the application's middlewares
+	number attemptContext  // ctx points to it
+	msg    *message.Message
+	record identity.Record   // as identified before the application's middlewares
+	policy policy            // does not change after newExecutor
+	names  identity.Strategy // the seam chooses it
+}
+
+// policy is the [RetryPolicy] of a delivery, with its defaults applied.
+type policy struct {
+	RetryPolicy
+	gracePeriod time.Duration // see RetryPolicy.grace
+	// ordered is set if the subscription preserves the order through the retry queue; see [delivery.Hold].
+	ordered bool
+}
+
+func (j *job) newPolicy() policy {
+	p, d := policy{RetryPolicy: RetryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}}, j.record.Delivery
+	if j.cfg.Retry != nil {
+		p.RetryPolicy = j.cfg.Retry(j.msg)
+	}
+	p.gracePeriod = p.grace()
+	switch {
+	case p.MaxAttempts != 0:
+	case len(p.Pauses) > 0:
+		p.MaxAttempts = len(p.Pauses) + 1
+	default:
+		p.MaxAttempts = j.cfg.Max
+	}
+	if d.Hold.Key != "" && !p.Aside && j.retryQueue != nil {
+		p.ordered, p.Aside, p.OrderingKey = true, !d.Hold.Unacked, cmp.Or(p.OrderingKey, d.Hold.Key)
+	}
+	if p.Aside && p.OrderingKey == "" && d.Subscription == nil && j.slot() != nil { // package kafka without package router
+		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(j.ctx).Key))
+	}
+	return p
+}
+
+// slot returns the delivery's [delivery.Slot], or nil.
+func (j *job) slot() delivery.Slot {
+	if delivery.In(j.record.Delivery.Context) != nil {
+		return nil // an in-process broker has passed on the receipt of another delivery
+	}
+	return delivery.ReceiptIn(j.ctx).Slot
+}
+
+// canStore reports whether the message can be stored in the retry queue before its handler runs.
+func (j *job) canStore() bool {
+	return j.retryQueue != nil && j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
+}
+
+// storeContext returns the context for recording a failure of r. It is not canceled with the delivery's context.
+func (j *job) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
+	r.Details.Tenant = r.Key.Tenant
+	return context.WithTimeout(delivery.WithStoreOptions(context.WithoutCancel(j.ctx), r.Details), countTimeout)
+}
+
+// isKnown reports whether key is known to be processed or accepted, under the consumer's current or former name.
+func (j *job) isKnown(ctx context.Context, key inbox.Key) bool {
+	if j.duplicates != nil {
+		if found, err := j.duplicates.Seen(ctx, key); found && err == nil {
+			return true
+		}
+	}
+	if formerly := j.record.Delivery.SeenFormerly; formerly != nil {
+		found, err := formerly(ctx, key)
+		return found && err == nil
+	}
+	return false
+}
+
+// stateOf returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "". An
+// erased message counts as canceled.
+func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
+	if j.finder == nil {
+		return "", nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(j.ctx)), countTimeout)
+	defer cancel()
+	found, err := j.finder.Find(ctx, inbox.Lookup{Consumer: key.Consumer, MessageID: key.MessageID})
+	if errors.Is(err, errors.ErrUnsupported) {
+		return "", nil
+	}
+	for _, f := range found {
+		if f.MessageID != key.MessageID { // another payload with this ID
+			continue
+		}
+		if f.State == inbox.StateCanceled || f.Erased {
+			return inbox.StateCanceled, nil
+		}
+		if f.State == inbox.StateHandled {
+			state = f.State
+		}
+	}
+	return state, err
+}
+
+// untilAvailable repeats call until it succeeds or the delivery ends.
+func (j *job) untilAvailable(call func() error) error {
+	return retryLookup(j.ctx, j.policy.Ending, j.logUnavailable, call)
+}
+
+func (j *job) logUnavailable(err error) {
+	logDatabaseUnavailable.Log(j.cfg.Logger, err, fields(j.record.Key))
+}
+
+// logUncounted logs a failed write of a failure record. It does nothing if err is nil.
+func (j *job) logUncounted(err error, operation string, key inbox.Key) {
+	if err != nil {
+		logFailureNotRecorded.Log(j.cfg.Logger, err, fields(key).Add(watermill.LogFields{"operation": operation}))
+	}
+}

@@ -1,0 +1,224 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// This file handles an ID that arrives with different payloads. Every consumer gets a warning, and Config.Strict
+// adds a [payloadKeeper].
+
+// warnIfReused logs a warning if the ID of a delivery that has returned err belongs to another payload.
+func warnIfReused(j *job, s identity.Sighting, err error) {
+	d := j.record.Delivery
+	outcome, _ := d.Outcome()
+	// A failed message can replace the other in the retry queue.
+	if (err != nil || outcome == delivery.Duplicate) && j.payloads.Differs(s, d) || s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
+		warnOfReuse(j)
+	}
+}
+
+func warnOfReuse(j *job) {
+	if key := j.record.Delivery.Entry().Key; j.isFirst(logIDReused.Event, key.Consumer) {
+		logIDReused.Log(j.cfg.Logger, fields(key))
+	}
+}
+
+func deadReusedLine() logline.Error {
+	line := logDeadInvalid
+	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate. Otherwise replay it by its row number."
+	return line
+}
+
+// payloadKeeper stores a payload as dead if another payload with its ID is processed.
+type payloadKeeper struct {
+	readCopy identity.CopyReader // nil for a custom store
+	moveCopy identity.CopyMover  // also nil for the memory store
+}
+
+// keepSkipped keeps a delivery that was skipped as the duplicate of another payload. It returns nil if the
+// delivery can be acked.
+func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
+	d := e.record.Delivery
+	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d) // an edited message has no sighting
+	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !edited && !e.payloads.Differs(s, d) {
+		return nil
+	}
+	warnOfReuse(&e.job)
+	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
+	differs, certain := e.payloads.Resolve(s)
+	if certain && !differs {
+		return nil
+	}
+	if !certain {
+		cause = mayBeProcessed(cause)
+	}
+	var state inbox.State
+	err := e.untilAvailable(func() (err error) {
+		state, err = e.stateOf(d.Entry().Key)
+		return err
+	})
+	if err != nil || state == inbox.StateCanceled { // the message must not run, and its payload may be erased data
+		return err
+	}
+	_, err = e.settle(e.record.Reused(), e.failure(reused, cause, false))
+	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
+		d.Report(delivery.Duplicate, nil)
+	}
+	return err
+}
+
+// keepFailed is like keepSkipped, for a delivery whose failure was stored as r. A concurrent delivery of
+// another payload cannot have seen that failure, and its success supersedes it.
+func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.Record) error {
+	d := e.record.Delivery
+	outcome, _ := d.Outcome()
+	key := r.Distinct().Key
+	if outcome == delivery.Duplicate {
+		key = r.Message()
+	}
+	_, confirmed := d.Confirmed()
+	if separate := key.MessageID != d.Entry().Key.MessageID; separate && (!confirmed || d.Stored == nil) {
+		return nil // no success supersedes a row with another ID
+	}
+	if !confirmed { // the delivery failed before the inbox stage
+		d.Confirm(d.Entry().Key)
+	}
+	if e.payloads.Differs(s, d) {
+		if differs, certain := e.payloads.Resolve(s); differs && certain {
+			d.Report(delivery.Duplicate, nil)
+		}
+	}
+	return k.keepSkipped(e, s)
+}
+
+// maySupersede reports whether the success of d could hide a failed message with its ID.
+func (k *payloadKeeper) maySupersede(d *delivery.Delivery, s identity.Sighting) bool {
+	suspect := s.Contested
+	if d.Stored != nil { // only a separate row can have another payload
+		suspect = d.Stored.DeliveredID != ""
+	}
+	return suspect && k.readCopy != nil && identity.ValidID(d.Entry().Key.MessageID)
+}
+
+// call is like [executor.call], and keeps the failed message that a success supersedes. It reads that
+// message first, because the store hides it once the ID is processed.
+func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*message.Message, mixed bool, err error) {
+	d := e.record.Delivery
+	var failed identity.Copy
+	func() {
+		defer func() { mixed = e.payloads.Leave(s, d) }()
+		err = e.untilAvailable(func() (err error) {
+			failed, err = k.readCopy(uow.Detach(e.ctx), d.Entry().Key)
+			return err
+		})
+		if err == nil {
+			produced, err = e.seam.run(k.superseding(e, failed))
+		}
+	}()
+	if failed.Message != nil && identity.Supersedes(d, failed) && k.mayHaveCommitted(e, s) {
+		k.moveAfterCommit(e, e.record.Superseded(failed), mayBeProcessed(logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))))
+	}
+	return produced, mixed, err
+}
+
+// superseding wraps the following stages, and stores a failed message as keepSkipped does if another payload takes
+// its ID. The message moves in the handler's transaction, because a crash after the commit would hide it. It moves
+// after the handler, which could otherwise wait for the move's locks.
+func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.HandlerFunc {
+	if failed.Message == nil {
+		return e.next
+	}
+	d, r := e.record.Delivery, e.record.Superseded(failed)
+	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
+	if failed.Edited && d.Stored == nil { // the payloads may have been equal
+		cause = mayBeProcessed(cause)
+	}
+	var moved atomic.Bool
+	move := func(ctx context.Context, key inbox.Key) error {
+		if k.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
+			return nil
+		}
+		details := r.ForDeadHook(r.Key.MessageID).Details
+		details.Tenant = r.Key.Tenant
+		err := k.moveCopy(ctx, deadOf(r, cause, 1), details)
+		if moved.Store(err == nil); err == nil || pipeline.MayCommitDespite(err) {
+			return nil
+		}
+		return fmt.Errorf("store the superseded message: %w", err)
+	}
+	return func(msg *message.Message) ([]*message.Message, error) {
+		outer := d.BeforeCommit.Load()
+		both := func(ctx context.Context, key inbox.Key) error {
+			if outer != nil {
+				if err := (*outer)(ctx, key); err != nil {
+					return err
+				}
+			}
+			return move(ctx, key)
+		}
+		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&both))
+		produced, err := e.next(msg)
+		switch handled := identity.HandledAsDelivered(d); {
+		case !identity.Supersedes(d, failed):
+		case handled && moved.Load():
+			warnOfReuse(&e.job)
+			f := e.failure(reused, cause, false)
+			e.writer.reportDead(r, result{failure: f, disposition: decide(e.policy, f)})
+		case handled:
+			k.moveAfterCommit(e, r, cause)
+		}
+		return produced, err
+	}
+}
+
+// mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
+func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool {
+	d := e.record.Delivery
+	if k.moveCopy == nil || e.duplicates == nil || !d.PassedOn.Load() || identity.HandledAsDelivered(d) {
+		return false
+	}
+	var processed bool
+	lookUp := func() (err error) {
+		ctx, cancel := e.storeContext(e.record)
+		defer cancel()
+		processed, err = e.duplicates.Seen(uow.Detach(ctx), messageKey(d.Entry().Key))
+		return err
+	}
+	err := e.untilAvailable(lookUp)
+	if err != nil { // an ack timeout must not end the retries
+		ctx, cancel := e.storeContext(e.record)
+		defer cancel()
+		err = retryLookup(ctx, e.policy.Ending, e.logUnavailable, lookUp)
+	}
+	if err == nil && !processed {
+		return false
+	}
+	_, byAnother := e.payloads.Resolve(s)
+	return !byAnother
+}
+
+// moveAfterCommit serves the memory store, and a handler that has committed the transaction itself.
+func (k *payloadKeeper) moveAfterCommit(e *executor, r identity.Record, cause error) {
+	d := e.record.Delivery
+	warnOfReuse(&e.job)
+	defer d.Report(d.Outcome())         // the writer reports a duplicate if the message has been replayed
+	_ = e.untilAvailable(func() error { // each failure is logged, and this delivery has committed
+		_, err := e.writer.write(r, e.failure(reused, cause, false))
+		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
+			return nil
+		}
+		return err
+	})
+}

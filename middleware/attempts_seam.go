@@ -1,0 +1,199 @@
+package middleware
+
+import (
+	"errors"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/rewriting"
+)
+
+// seam chooses the [identity.Strategy] of a delivery. It is the only link from this package to package rewriting.
+//
+// A delivery starts with [identity.Plain]. It changes to [rewriting.Strategy] if the application asks for probes,
+// or once the watcher has found a changed ID or a part. A handler without middlewares needs no watcher.
+type seam struct {
+	e       *executor
+	watcher rewriting.Watcher
+	watches bool
+}
+
+func newConsumers(store FailureStore, cfg AttemptsConfig) *rewriting.Consumers {
+	return &rewriting.Consumers{Functions: cfg.functions(), Parts: identity.PartStoreOf(store), ReadCopy: identity.ReaderOf(store)}
+}
+
+func (s *seam) init(e *executor) {
+	stored := e.record.Delivery.Stored
+	s.e, s.watches, e.names = e, !e.ids.Final || stored != nil && rewriting.InRow(stored), identity.Plain{Entered: &e.record}
+	if s.watches {
+		s.watcher = rewriting.Watcher{Consumers: e.consumers, Host: host{e}, Entered: &e.record, Context: e.ctx}
+		s.choose()
+	}
+}
+
+// choose changes the strategy if the watcher has found a reason. It reports whether the strategy is still plain.
+func (s *seam) choose() (plain bool) {
+	e := s.e
+	if _, plain = e.names.(identity.Plain); !plain {
+		return false
+	}
+	if !s.watcher.Found() && (e.application == nil || !e.application.Probe) {
+		return true
+	}
+	var next message.HandlerFunc
+	if e.application != nil { // only a pipeline keeps a probe from the handler
+		next = e.next
+	}
+	e.names = rewriting.NewStrategy(&s.watcher, next)
+	return false
+}
+
+// run calls next, which runs the application's middlewares and the handler.
+func (s *seam) run(next message.HandlerFunc) ([]*message.Message, error) {
+	if !s.watches {
+		return next(s.e.msg)
+	}
+	produced, err := s.watcher.Run(s.e.msg, next)
+	if d := s.e.record.Delivery; s.choose() && d.Stored != nil && d.Stored.Broker && !d.Stored.Edited && s.e.record.Provisional() {
+		if key, ok := d.Confirmed(); ok && (key.Tenant != s.e.record.Key.Tenant || key.IdempotencyKey != s.e.record.Key.IdempotencyKey) {
+			s.warnOfProvisionalKey()
+		}
+	}
+	return produced, err
+}
+
+// beforeWaiting is called before a message is named that must wait for its first run.
+func (s *seam) beforeWaiting() {
+	if !s.watches {
+		return
+	}
+	if s.watcher.RefreshMark(); s.choose() && s.e.record.KeyNeedsMiddlewares(s.e.ctx) {
+		s.warnOfProvisionalKey()
+	}
+}
+
+func (s *seam) warnOfProvisionalKey() {
+	if key := s.e.record.Key; s.e.isFirst(identity.LogKeyProvisional.Event, key.Consumer) {
+		identity.LogKeyProvisional.Log(s.e.cfg.Logger, fields(key))
+	}
+}
+
+// reload is called before a message is named whose failure may have occurred in another process.
+func (s *seam) reload(timeout time.Duration) error {
+	if !s.watches {
+		return nil
+	}
+	defer s.choose()
+	return s.watcher.LoadMark(timeout)
+}
+
+// afterError is called after the following stages have returned cause. If done is true, err is the result of
+// the delivery.
+func (s *seam) afterError(cause error) (done bool, err error) {
+	if !s.watches {
+		return false, nil
+	}
+	if err := s.watcher.CheckFailure(cause); err != nil {
+		return true, errors.Join(cause, err)
+	}
+	return s.afterSwallowed(cause)
+}
+
+// afterSwallowed is like afterError, for a stored message whose error a middleware has swallowed.
+func (s *seam) afterSwallowed(cause error) (done bool, err error) {
+	if !s.watches || s.choose() {
+		return false, nil
+	}
+	moved, err := s.watcher.FailRemainder(cause)
+	return moved || err != nil, err
+}
+
+// mayBeStored reports whether a redelivery may already be stored under an ID from the middlewares. A whole backlog
+// may repeat, so SkipStored checks such messages without probes.
+func (s *seam) mayBeStored() bool {
+	r := &s.e.record
+	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.e.ctx).MayRepeat
+}
+
+// countedIDs returns the IDs under which earlier failures of a running message can be counted.
+func (s *seam) countedIDs(queued bool) []string { return rewriting.CountedIDs(s.e.record, queued) }
+
+// IsProcessed implements [pipeline.Attempts].
+func (a *attemptsStage) IsProcessed(msg *message.Message) bool {
+	e := executorOf(msg)
+	return e != nil && e.record.Delivery.PassedInside() && (!e.seam.watches || !e.seam.watcher.MayHaveParts())
+}
+
+// NextPart implements [pipeline.Attempts].
+func (a *attemptsStage) NextPart(msg *message.Message) error {
+	if e := executorOf(msg); e != nil && e.seam.watches {
+		return e.seam.watcher.NextPart(msg)
+	}
+	return nil
+}
+
+// SkipStored implements [pipeline.Attempts].
+func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
+	if a.ids.Final {
+		return next
+	}
+	return func(msg *message.Message) ([]*message.Message, error) {
+		switch key, stored, err := a.consumers.IsStored(msg); {
+		case err != nil:
+			return nil, err
+		case stored:
+			skip(msg, a.metrics, key, nil, a.cfg.Logger)
+			return nil, nil
+		}
+		return next(msg)
+	}
+}
+
+// skipsHandler reports whether msg belongs to a probe. A library middleware among the application's
+// middlewares must not record it as processed.
+func skipsHandler(msg *message.Message) bool {
+	return delivery.ProbeIn(msg.Context()) != nil && delivery.Of(msg) != nil
+}
+
+// realDelivery returns d, or the delivery for which d is a probe.
+func realDelivery(d *delivery.Delivery) *delivery.Delivery {
+	if d.Probe != nil {
+		return d.Probe.Of
+	}
+	return d
+}
+
+// host implements [rewriting.Host].
+type host struct{ e *executor }
+
+func (h host) State(key inbox.Key) (inbox.State, error) { return h.e.stateOf(key) }
+func (h host) UntilAvailable(call func() error) error   { return h.e.untilAvailable(call) }
+func (h host) CountBeforeStart() int                    { return h.e.writer.countBeforeStart() }
+func (h host) Uncount()                                 { h.e.writer.uncount() }
+func (h host) Retire(key inbox.Key)                     { h.e.writer.retire(key) }
+
+func (h host) LogUnrecorded(err error, operation string) {
+	h.e.logUncounted(err, operation, h.e.record.Key)
+}
+
+func (h host) Known(key inbox.Key) bool {
+	ctx, cancel := h.e.storeContext(h.e.record)
+	defer cancel()
+	return h.e.isKnown(ctx, key)
+}
+
+func (h host) Fail(r identity.Record, cause error) error {
+	f := h.e.failure(failedRun, cause, false)
+	f.source = fromNowhere
+	_, err := h.e.settleRun(r, f)
+	return err
+}
+
+func (h host) Requeue(r identity.Record, cause error) (bool, error) {
+	res, err := h.e.writer.postpone(r, h.e.failure(unfinished, cause, false))
+	return res.action == retryLater, err
+}

@@ -1,0 +1,330 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/identity"
+)
+
+// writer makes the writes of [Attempts]. Except for queue, they continue after the delivery's context is canceled.
+type writer struct{ *job }
+
+// A result is a failure after its writes, with the final decision about it.
+type result struct {
+	failure
+	disposition
+	record   identity.Record // as it was written
+	rowID    string          // set if the message is stored
+	randomID bool            // record has a generated ID that a redelivery would not get
+}
+
+// withFreeID calls write for r. If another message has the row with its ID, it calls write again for the record
+// that apart returns. It returns the last record.
+func withFreeID(r identity.Record, apart func(identity.Record, error) identity.Record, write func(r identity.Record, again bool) error) (identity.Record, error) {
+	for again := false; ; again = true {
+		err := write(r, again)
+		if !errors.Is(err, delivery.ErrIDTaken) {
+			return r, err
+		}
+		r = apart(r, err)
+	}
+}
+
+// write makes the writes that [decide] requires for f. It decides again once the store has returned the count.
+// It returns [inbox.ErrInFlight] if another delivery has taken over the message, and will record its own outcome.
+func (w writer) write(r identity.Record, f failure) (result, error) {
+	res, err := w.count(r, f)
+	if err != nil || res.action != markDead {
+		return res, err
+	}
+	return w.bury(res)
+}
+
+// count records the failure. If the retry queue fails, the message stays in its source.
+func (w writer) count(r identity.Record, f failure) (result, error) {
+	d := decide(w.policy, f)
+	if d.queue {
+		res, err := w.postpone(r, f)
+		if err == nil || d.count == countAttempt && errors.Is(err, inbox.ErrInFlight) {
+			return res, err
+		}
+		f.queueFailed = true
+		d = decide(w.policy, f)
+	}
+	if d.count != countAttempt {
+		return result{failure: f, disposition: d, record: r}, nil
+	}
+	ctx, cancel := w.countContext(r, d)
+	defer cancel()
+	attempts, err := w.store.Fail(ctx, failureOf(r, f.cause, f.counted))
+	if err == nil {
+		f.attempts, f.counted = attempts, true
+	} else if !errors.Is(err, inbox.ErrInFlight) {
+		w.logUncounted(err, "count", r.Key)
+	}
+	return result{failure: f, disposition: decide(w.policy, f), record: r}, err
+}
+
+// postpone counts the failure, and stores the message in the retry queue if the action for that count is retryLater.
+func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
+	if w.retryQueue == nil {
+		return result{failure: f, record: r}, errors.ErrUnsupported
+	}
+	if r.Distinction != "" && decide(w.policy, f).action == retryLater { // otherwise the failure is only counted
+		r = r.Distinct()
+	}
+	var attempts int
+	var wait time.Duration
+	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, again bool) (err error) {
+		f.counted = f.counted && !again
+		d := decide(w.policy, f)
+		ctx, cancel := w.countContext(r, d)
+		defer cancel()
+		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+		p.Error, p.Counted = f.cause.Error(), f.counted || d.count != countAttempt
+		attempts, wait, err = w.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration {
+			counted := f
+			counted.attempts = attempts
+			return w.backoff(decide(w.policy, counted))
+		})
+		return err
+	})
+	if err != nil {
+		if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
+			w.logUnstored(err, r)
+		}
+		return result{failure: f, record: r}, err
+	}
+	f.attempts, f.counted = attempts, decide(w.policy, f).count == countAttempt
+	if res = (result{failure: f, disposition: decide(w.policy, f), record: r}); res.action != retryLater {
+		return res, nil
+	}
+	if wait <= 0 { // a custom store has only counted the failure
+		res.queueFailed = true
+		res.disposition = decide(w.policy, res.failure)
+		return res, nil
+	}
+	res.rowID = r.Key.MessageID
+	w.forgetDeliveredID(r)
+	if step := testStep(w.ctx); step != nil {
+		step.Scheduled(r.Key.Consumer, r.Key.MessageID, wait)
+	}
+	w.logNextTry(r, attempts, wait, f.cause)
+	return res, nil
+}
+
+// countContext returns the context for counting a failure of r.
+func (w writer) countContext(r identity.Record, d disposition) (context.Context, context.CancelFunc) {
+	if r.Details.Uncounted = d.count != countAttempt; d.grace {
+		r.Details.Grace = w.policy.gracePeriod
+	}
+	if d.early {
+		r.Details.Earliest = w.policy.earliest
+	}
+	return w.storeContext(r)
+}
+
+// backoff returns the backoff of d. Under routertest, it has no jitter.
+func (w writer) backoff(d disposition) time.Duration {
+	if d.wait <= 0 || testStep(w.ctx) != nil {
+		return d.wait
+	}
+	return d.jitter.apply(d.wait)
+}
+
+// bury stores the message as dead and runs the dead hook. If that write fails, the redelivery waits for a backoff
+// before it runs the handler. If the hook fails, the error is a [delivery.DeadHookError].
+func (w writer) bury(res result) (_ result, err error) {
+	if res.invalid {
+		res = w.nameInvalid(res)
+	}
+	w.number.start(res.attempts) // the hook cannot read the count, which Bury deletes
+	var row identity.Record
+	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, again bool) error {
+		res.counted = res.counted && !again
+		return w.names.Bury(r, w.deadHook(res.hook) != nil, func(named identity.Record, maybe bool) error {
+			if row = named; maybe && !res.mayBeProcessed {
+				res.mayBeProcessed = true
+				res.hook, res.cause = decide(w.policy, res.failure).hook, mayBeProcessed(res.cause)
+			}
+			return w.writeDead(row, res)
+		})
+	})
+	switch {
+	case err == nil:
+		res.rowID = row.Key.MessageID
+		w.forgetDeliveredID(row)
+		row.Delivery.Report(delivery.Failed, res.cause)
+		w.reportDead(row, res)
+	case errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "":
+		skip(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
+		w.forget(w.record.Key)
+		res.action, err = ackDuplicate, nil
+	case !errors.Is(err, inbox.ErrInFlight) && !errors.As(err, new(delivery.DeadHookError)):
+		w.logUnstored(err, row)
+		w.backoffs.begin(w.record.Key, w.policy.unstoredBackoff(res.attempts), true)
+	}
+	return res, err
+}
+
+func (w writer) writeDead(row identity.Record, res result) error {
+	hook := w.deadHook(res.hook)
+	if row.Details.Hook, row.Details.NoHook = hook, hook == nil; res.hook == runHook {
+		row.Details.LimitHook = w.limitDeadHook
+	}
+	ctx, cancel := w.storeContext(row)
+	defer cancel()
+	err := w.store.Bury(ctx, deadOf(row, res.cause, res.attempts))
+	if hookErr := (delivery.DeadHookError{}); errors.As(err, &hookErr) && hookErr.Committed {
+		logDeadHookCommittedAndFailed.Log(w.cfg.Logger, err, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic}))
+		return nil
+	}
+	return err
+}
+
+// nameInvalid gives a generated ID to a message that cannot be decoded or has no valid ID.
+func (w writer) nameInvalid(res result) result {
+	r, unreadable := res.record, delivery.UnreadableIn(w.ctx)
+	undecoded := r.Delivery.Stored == nil && unreadable != nil
+	if undecoded { // the message has no known ID, so its position determines the generated ID
+		r.Key, r.Details.UUID = inbox.Key{Consumer: r.Key.Consumer, MessageID: unreadable.Position}, ""
+	}
+	if res.counted = false; !undecoded && identity.ValidID(r.Key.MessageID) {
+		return res
+	}
+	if !unusable(res.cause) {
+		res.cause = errors.Join(res.cause, r.Key.Validate())
+	}
+	if r.Key.MessageID == "" && identity.HasDerivedUUID(r.Entered.Message(w.ctx)) {
+		r.Key.MessageID = r.Entered.UUID // a redelivery gets the same generated ID
+	}
+	res.record, res.randomID = r.WithGeneratedID(), r.Key.MessageID == ""
+	res.record.Details.Invalid = inbox.Clean(res.cause.Error(), shortErrorLength)
+	return res
+}
+
+// deadHook returns the hook that Bury runs, or nil.
+func (w writer) deadHook(mode hookMode) delivery.DeadHook {
+	switch {
+	case w.cfg.OnDead == nil, mode == skipHook:
+		return nil
+	case mode == recordHook:
+		return func(context.Context, inbox.Dead) error { return nil }
+	}
+	return delivery.DeadHook(w.cfg.OnDead)
+}
+
+// limitDeadHook implements [delivery.Details.LimitHook]. Like a handler, the hook may query the pool
+// directly, so its transaction must leave the spare connections free.
+func (w writer) limitDeadHook(ctx context.Context) context.Context {
+	cfg := UnitOfWorkConfig{Logger: w.cfg.Logger, weakIsolation: &w.weakIsolation}
+	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
+		cfg.SpareConnections = handler.SpareConnections()
+	}
+	r := cfg.request(ctx, w.record.Key.Consumer)
+	r.Urgent = true // a backlog can outlast countTimeout, and the handler would then run again
+	return r
+}
+
+// queue calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written.
+func (w writer) queue(ctx context.Context, r identity.Record, orderingKey string, how delivery.Queueing) (_ identity.Record, kept, hasCopy bool, err error) {
+	d := r.Delivery
+	how.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
+	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
+	apart := func(r identity.Record, taken error) identity.Record { return w.names.Taken(ctx, r, taken) }
+	r, err = withFreeID(w.names.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
+		r.Details.OrderingKey, r.Details.Queueing, r.Details.PassedOn = orderingKey, how, r.Details.PassedOn || d.PassedOn.Load()
+		kept, hasCopy, err = w.retryQueue.Behind(delivery.WithStoreOptions(ctx, r.Details), d.Postponed(r.Key, r.Topic, r.Details))
+		return err
+	})
+	if kept {
+		d.Report(delivery.Blocked, nil)
+	}
+	return r, kept, hasCopy, err
+}
+
+// countBeforeStart counts the delivery as failed in advance if CountBeforeStart is set, and returns the new
+// failure count, or 0 if it did not count. Store errors are ignored: if the database is
+// unavailable, [UnitOfWork] waits for it later in this delivery.
+func (w writer) countBeforeStart() int {
+	if !w.policy.CountBeforeStart || w.policy.MaxAttempts < 0 || w.record.Key.Validate() != nil || delivery.UnreadableIn(w.ctx) != nil {
+		return 0
+	}
+	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, delivery.Details{Provisional: true}), failureOf(w.record, errBegun, false))
+	if err != nil {
+		return 0
+	}
+	return n
+}
+
+// uncount reverts countBeforeStart.
+func (w writer) uncount() {
+	key := w.record.Key
+	w.adjust("take back", func(ctx context.Context) error { return w.store.Uncount(ctx, key.Consumer, key.MessageID) })
+}
+
+// forget resets the failure count of key.
+func (w writer) forget(key inbox.Key) {
+	w.adjust("forget", func(ctx context.Context) error { return w.store.Forget(ctx, key.Consumer, key.MessageID) })
+}
+
+// forgetDeliveredID resets the failure count of the delivered ID, if the message is stored under another ID.
+func (w writer) forgetDeliveredID(stored identity.Record) {
+	if id := w.record.Key.MessageID; id != stored.Key.MessageID && identity.ValidID(id) {
+		w.forget(w.record.Key)
+	}
+}
+
+// retire deletes a row of the retry queue, so that it no longer blocks its ordering key.
+func (w writer) retire(key inbox.Key) {
+	w.adjust("retire", func(ctx context.Context) error { return w.retryQueue.Retire(ctx, key) })
+}
+
+// adjust makes a write whose error is only logged.
+func (w writer) adjust(operation string, write func(context.Context) error) {
+	ctx, cancel := w.storeContext(w.record)
+	defer cancel()
+	w.logUncounted(write(ctx), operation, w.record.Key)
+}
+
+func (w writer) reportDead(row identity.Record, res result) {
+	w.metrics.Dead.Add(context.WithoutCancel(w.ctx), 1, row.Key.Consumer)
+	if w.cfg.OnDead != nil {
+		res.line.Remedy += " OnDead is set, so check its compensation before a replay."
+	}
+	res.line.Log(w.cfg.Logger, res.cause, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts}))
+}
+
+func (w writer) logNextTry(r identity.Record, attempts int, wait time.Duration, cause error) {
+	logRetryScheduled.Log(w.cfg.Logger, fields(r.Key).Add(watermill.LogFields{
+		"topic": r.Topic, "attempts": attempts, "next_try_in": wait.Round(time.Second / 10).String(), "next_try_at": time.Now().Add(wait).UTC().Format(time.RFC3339),
+		"error": inbox.Clean(cause.Error(), shortErrorLength),
+	}))
+}
+
+func (w writer) logUnstored(err error, r identity.Record) {
+	logFailedMessageNotStored.Log(w.cfg.Logger, err,
+		fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
+}
+
+func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
+	return inbox.Failure{Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Topic: r.Topic, Error: cause.Error(), Counted: counted}
+}
+
+func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
+	return inbox.Dead{
+		Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Tenant: r.Key.Tenant, IdempotencyKey: r.Key.IdempotencyKey, Topic: r.Topic,
+		Payload: r.Delivery.Original.Payload, Metadata: r.Delivery.Original.Metadata, Error: cause.Error(), Attempts: attempts,
+	}
+}
+
+func mayBeProcessed(cause error) error {
+	return fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
+}

@@ -1,0 +1,52 @@
+package middleware
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// DeadHook is a function that runs in the transaction that marks an inbox message as dead. Use it
+// to compensate for the message, for example by publishing a refund through the outbox.
+//
+// ctx carries that transaction, also for leased and joined handlers. It has the values of the
+// delivery's context, but not those that the application's middlewares add. It expires 30 seconds
+// after the transaction is requested. dead has copies of the payload and metadata that are stored.
+//
+// The hook's writes commit at most once per consumer and message ID, and per idempotency key, even
+// if the message is redelivered or replayed and dies again. The record of the hook is kept for the
+// retention of processed messages, and for as long as the message is dead or retrying. The function
+// itself can be called more than once, so its effects must be in the transaction. A replayed or
+// redelivered message can still succeed after its hook has committed.
+//
+// If the hook fails, panics or times out, the transaction is rolled back and the message is not
+// dead. The message is delivered again with backoff, until its handler or the hook succeeds.
+//
+// That backoff follows the schedule, but eventually reaches a limit of about 5 minutes. Meanwhile,
+// the message is listed as retrying with the hook's error. Without a retry queue, it stays unacked
+// and is nacked at the hold limit. A retry skips the handler if the message has no valid ID, or has
+// exhausted its attempts under CountBeforeStart.
+//
+// The hook does not run if an operator gives up on the message, if its stored row cannot be
+// decoded, or if it goes from its broker to a dead-letter topic or exchange. It requires a store of
+// package inboxstore. A wrapper must pass the context of Bury on to that store, and the router warns
+// at startup if it cannot unwrap the store. Giving up lets an operator bypass a failing hook.
+//
+// A duplicate of a processed message does not become dead, so it runs no hook. The same applies to a
+// delivery that has lost its lease. A message whose error says that it may already have been processed
+// becomes dead without the hook, also in its replays.
+//
+// A message that a middleware rejects becomes dead without the hook if the idempotency key that it had
+// before the middlewares is processed, or has run the hook. A message whose ID starts with "reused-"
+// may be a duplicate, so it never runs the hook.
+//
+// Do not commit or roll back the transaction. A rollback is a failure of the hook. After a commit,
+// the message is dead and the hook is not retried, even if it returns an error.
+//
+// If a subscriber decorator or a middleware outside the chain acks a stored message, the inbox
+// subscriber runs the hook. The hook then has 10 seconds and can take a spare connection. A failure
+// is retried and logged like a nack.
+//
+// The hook's record is a processed message of the consumer "(dead hook)/NAME", so do not use that
+// prefix. The console lists these records, but Find reports one only if you name its consumer.
+type DeadHook func(ctx context.Context, dead inbox.Dead) error
