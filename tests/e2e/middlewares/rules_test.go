@@ -1,0 +1,50 @@
+package middlewares_test
+
+// violations returns the first event that breaks each rule.
+func violations(s sequence, h history) map[string]event {
+	found := map[string]event{}
+	charges, drops := h.of(charged), h.of(dropped)
+	failures := h.of(failed, rejected)
+	if s.Strict {
+		failures = h.of(failed, rejected, swallowed)
+	}
+	for _, e := range h {
+		require := func(holds bool, rule string) {
+			if _, known := found[rule]; !holds && !known {
+				found[rule] = e
+			}
+		}
+		processed := charges.sameOrder(e).until(e).exists()
+		switch e.kind {
+		case entered:
+			require(!h.pausedAt(e), "middlewares must not run during a pause")
+		case started:
+			require(!h.pausedAt(e), "the handler must not start during a pause")
+		case skipped:
+			require(processed, "only a duplicate may skip the handler")
+		case aborted:
+			require(false, "only an outage or an interruption may stop a run before the handler")
+		case succeeded:
+			require(processed, "a success needs a commit, or a middleware that drops the message")
+		case audited:
+			require(processed || drops.sameID(e).until(e).exists(), "the audit log must be true")
+		case blobMissing:
+			require(processed || drops.sameID(e).until(e).exists(), "the claim check must not lose a payload")
+		case wrongInput:
+			require(false, "the handler must get the results of the middlewares")
+		case charged:
+			require(len(charges.sameOrder(e)) == 1, "an order must be charged only once")
+		case died, refunded:
+			require(!charges.sameID(e).before(e).exists(), "a processed message must not die")
+			if charges.sameOrder(e).before(e).exists() {
+				require(e.kind != refunded, "a processed order must not be refunded")
+				require(h.of(rejected).sameID(e).until(e).exists(), "a duplicate may die only if a middleware rejects it") // see middleware.DeadHook
+			}
+			require(failures.sameID(e).until(e).exists(), "a message that has only waited must not die")
+		case stepBegan:
+			sent := e.id != ""
+			require(!sent || charges.sameOrder(e).exists() || drops.sameID(e).exists(), "a message must be charged or dropped in the end")
+		}
+	}
+	return found
+}
