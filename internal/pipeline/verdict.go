@@ -63,7 +63,8 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 		return blameMiddlewares(d, err)
 	}
 	stopped := interrupted(inner)
-	if stopped {
+	// A retry with the canceled context that Watermill's Timeout has left is no outage. It can recur indefinitely.
+	if stopped && (d.Err() != nil || !errors.Is(inner, context.Canceled)) {
 		now := time.Now()
 		o.latest.Store(&now)
 	}
