@@ -114,9 +114,9 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.retryQueue, _ = unwrap.As[Postponer](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
-	a.lanes = delivery.LanesOf(store)
+	a.lanes, a.readCopy = delivery.LanesOf(store), identity.ReaderOf(store)
 	if logIDReused.Rejected(cfg.Logger) {
-		a.keeper = &payloadKeeper{readCopy: identity.ReaderOf(store), moveCopy: identity.MoverOf(store)}
+		a.keeper = &payloadKeeper{readCopy: a.readCopy, moveCopy: identity.MoverOf(store)}
 	}
 	return a
 }
@@ -124,10 +124,11 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 // attemptsStage is the state that the deliveries of one [Attempts] middleware share.
 type attemptsStage struct {
 	store       FailureStore
-	retryQueue  Postponer      // nil if the store is not a Postponer
-	duplicates  Seer           // nil if the store is not a Seer
-	finder      finder         // nil if the store is not a finder
-	lanes       delivery.Lanes // nil for a custom store
+	retryQueue  Postponer           // nil if the store is not a Postponer
+	duplicates  Seer                // nil if the store is not a Seer
+	finder      finder              // nil if the store is not a finder
+	lanes       delivery.Lanes      // nil for a custom store
+	readCopy    identity.CopyReader // nil for a custom store
 	cfg         AttemptsConfig
 	application *pipeline.Application // nil outside a pipeline
 	metrics     *telemetry.Inbox

@@ -184,6 +184,10 @@ func decideTransient(p policy, f failure) (d disposition) {
 	if f.counted {
 		d.count = takeBack
 	}
+	if f.duplicate {
+		d.action = ackDuplicate
+		return d
+	}
 	nacked := errors.Is(f.cause, errNacked)
 	// The inbox subscriber applies its MinRetry and MaxRetry to an accepted message.
 	if !nacked && !errors.As(f.cause, new(spoiledError)) || f.badKey || f.source == fromAccept {

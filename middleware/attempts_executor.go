@@ -124,6 +124,10 @@ func (e *executor) deliver() ([]*message.Message, error) {
 	if mixed {
 		warnIfReused(&e.job, sighting, err)
 	}
+	if d.Stored != nil && d.Stored.Dropped.Load() { // see dropCopy
+		skip(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
+		return nil, nil
+	}
 	if err != nil {
 		return nil, e.afterError(sighting, err, counted)
 	}
@@ -228,9 +232,14 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 func (e *executor) afterTransient(f failure) error {
 	key := e.record.Key
 	f.badKey, f.nacks, f.nackSent = key.Validate() != nil, e.nacks.get(key)+1, unlessNacked(e.record.Delivery.Message, nil) != nil
+	f.duplicate = e.isProcessedRerun(f.cause)
 	d := decide(e.policy, f)
 	if f.counted = false; d.count == takeBack {
 		e.writer.uncount()
+	}
+	if d.action == ackDuplicate {
+		skip(e.msg, e.metrics, key, nil, e.cfg.Logger)
+		return nil
 	}
 	if d.wait > 0 {
 		e.nacks.set(key, f.nacks)
@@ -243,6 +252,22 @@ func (e *executor) afterTransient(f failure) error {
 		return err
 	}
 	return e.carryOut(result{failure: f, disposition: d})
+}
+
+// isProcessedRerun reports whether cause has interrupted another run of a message that this delivery has already
+// processed or skipped. Watermill's Timeout leaves a canceled context on the message, so a middleware's second run can
+// fail in every delivery. A pause can stop the immediate retry after a middleware's error.
+func (e *executor) isProcessedRerun(cause error) bool {
+	d := e.record.Delivery
+	runs := d.Runs()
+	rerun := runs.Passed && runs.LastErr != nil || isPaused(cause) && d.PassedInside()
+	if !rerun || e.ctx.Err() != nil || !e.seam.isWhole() {
+		return false
+	}
+	key, _ := d.Confirmed()
+	ctx, cancel := e.storeContext(e.record)
+	defer cancel()
+	return e.isKnown(ctx, key) // a joined transaction may have been rolled back
 }
 
 // afterSwallowed marks a message from the inbox as dead after a middleware has swallowed its

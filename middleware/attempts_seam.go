@@ -119,13 +119,16 @@ func (s *seam) mayBeStored() bool {
 	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.e.ctx).MayRepeat
 }
 
+// isWhole reports whether a run that has passed the inbox stage has covered the whole message.
+func (s *seam) isWhole() bool { return !s.watches || !s.watcher.MayHaveParts() }
+
 // countedIDs returns the IDs under which earlier failures of a running message can be counted.
 func (s *seam) countedIDs(queued bool) []string { return rewriting.CountedIDs(s.e.record, queued) }
 
 // IsProcessed implements [pipeline.Attempts].
 func (a *attemptsStage) IsProcessed(msg *message.Message) bool {
 	e := executorOf(msg)
-	return e != nil && e.record.Delivery.PassedInside() && (!e.seam.watches || !e.seam.watcher.MayHaveParts())
+	return e != nil && e.record.Delivery.PassedInside() && e.seam.isWhole()
 }
 
 // NextPart implements [pipeline.Attempts].
@@ -142,6 +145,9 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 		return next
 	}
 	return func(msg *message.Message) ([]*message.Message, error) {
+		if err := a.dropCopy(msg); err != nil {
+			return nil, err
+		}
 		switch key, stored, err := a.consumers.IsStored(msg); {
 		case err != nil:
 			return nil, err

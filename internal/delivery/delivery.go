@@ -153,7 +153,8 @@ type Stored struct {
 	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
 	// Its first call can query the database.
 	OnlyWaited func() bool
-	// Dropped is set if such a message must be deleted although it has failed, because a middleware has acked it.
+	// Dropped is set if such a message must be deleted without being processed: a middleware has acked it after a
+	// failure, or it is the copy of another row.
 	Dropped atomic.Bool
 	// Start, if set, must be called before the handler runs. Until then, the message can be canceled.
 	// After an error, the delivery must be nacked.
@@ -477,6 +478,7 @@ type Runs struct {
 	Started bool  // there was a call
 	LastErr error // as the middlewares received it; nil after a panic
 	Failed  bool  // a call has returned an error that counts as an attempt
+	Passed  bool  // a call has succeeded
 }
 
 // ForgetRuns is called before the application's middlewares run.
@@ -497,7 +499,17 @@ func (d *Delivery) EndRun(err error) {
 	failed := err != nil && !inbox.Transient(err)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.runs = Runs{Started: true, LastErr: err, Failed: d.runs.Failed || failed}
+	d.runs = Runs{Started: true, LastErr: err, Failed: d.runs.Failed || failed, Passed: d.runs.Passed}
+}
+
+// PassRun records that the application's middlewares receive a success. d may be nil.
+func (d *Delivery) PassRun() {
+	if d == nil {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.runs.Passed = true
 }
 
 // Runs returns the runs since ForgetRuns.

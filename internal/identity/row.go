@@ -93,6 +93,18 @@ func IsSecondPayload(stored, delivered Copy) bool {
 	return delivered.KeepPayloads && !sameKey(delivered.Key, stored.Key) && !samePayload(stored, delivered)
 }
 
+// IsDoubtful reports whether a stored message has a separate row although it has never reached the inbox stage.
+func IsDoubtful(s *delivery.Stored) bool {
+	return s.GeneratedID && s.DeliveredID != "" && s.InnerID == "" && s.Parts == "" && !s.Edited
+}
+
+// IsCopyOf reports whether d, which has reached the inbox stage with the ID of stored, is that message. The identity of
+// stored must be final too. It was provisional or accepted when a doubtful copy arrived, so stored has run since.
+func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
+	final := !stored.Broker || stored.KeyConfirmed && stored.InnerID == ""
+	return stored.Message != nil && final && d.Parts() == nil && sameMessage(d, stored)
+}
+
 // mayDiffer reports whether the middlewares could give the two copies different IDs.
 func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 	_, digested := CutDigest(a.Key.MessageID)

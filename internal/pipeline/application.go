@@ -76,6 +76,7 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 			watched.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
 		}
 		if err == nil {
+			d.PassRun()
 			return produced, nil
 		}
 		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {

@@ -95,8 +95,8 @@ type Attempts interface {
 	// NextPart is called if the application's middlewares pass on a message again in the same delivery,
 	// for example as another part of a split message. After an error, that message must not run.
 	NextPart(msg *message.Message) error
-	// SkipStored is a stage inside the application's middlewares. It skips a repeated record that is
-	// retrying or dead under an ID from those middlewares.
+	// SkipStored is a stage inside the application's middlewares. It keeps a message from the handler if only
+	// those middlewares reveal that it is already retrying or dead in another row.
 	SkipStored(next message.HandlerFunc) message.HandlerFunc
 	// ReportAmbiguousID is a stage inside the application's middlewares. It reports a record whose ID
 	// differs from its ID under watermill-kafka; see identity.UUIDAmbiguous.

@@ -24,7 +24,7 @@ var (
 	// extendedOnly lists the packages that make test leaves to .ci/run.
 	extendedOnly = []string{
 		// costs, compatibility and the models
-		"tests/compat", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/patterns",
+		"tests/compat", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/patterns",
 		// MariaDB, Kafka, and other drivers and versions
 		"tests/e2e/mysql", "tests/e2e/kafka", "router/kafka", "router/rabbitmq/amqpv3", "uow/pgxuow", "uow/wmsqlv4",
 		// features that other packages also test, here in compiled programs
@@ -54,7 +54,7 @@ var (
 	noRace = []string{
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
 		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
-		"tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/ci/gotest",
+		"tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/ci/gotest",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
 	// The race detector makes them three to four times as expensive, and other packages run the same library code with it.
@@ -123,4 +123,4 @@ var slowFirst = []string{
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
-var neverRerun = []string{"tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/patterns", "tests/e2e/retries"}
+var neverRerun = []string{"tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/retries"}

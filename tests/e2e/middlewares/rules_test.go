@@ -4,9 +4,10 @@ package middlewares_test
 func violations(s sequence, h history) map[string]event {
 	found := map[string]event{}
 	charges, drops := h.of(charged), h.of(dropped)
-	failures := h.of(failed, rejected)
+	// A message that has passed the middlewares has not only waited. They may mistake its next run for a duplicate.
+	failures := h.of(failed, rejected, stopped)
 	if s.Strict {
-		failures = h.of(failed, rejected, swallowed)
+		failures = h.of(failed, rejected, stopped, swallowed)
 	}
 	for _, e := range h {
 		require := func(holds bool, rule string) {

@@ -95,8 +95,9 @@ func drawResends(t *rapid.T, c config) []operation {
 	case !c.keyNeedsMiddleware() || !c.OnDead:
 		return []operation{resend, resendNewID}
 	// If the key depends on a middleware, a rejected duplicate with a new ID can run the dead hook; see docs/limits.md.
-	// The breaker rejects any message. The claim check rejects the resend of a duplicate, whose blob it has deleted.
-	case c.has("CircuitBreaker"):
+	// The breaker rejects any message. The claim check rejects the resend of a duplicate, whose blob it has deleted,
+	// and the second run of Duplicator.
+	case c.has("CircuitBreaker"), c.has("claim check") && c.has("Duplicator"):
 		return []operation{resend}
 	case c.has("claim check"):
 		return []operation{pick(t, resend, resendNewID)}

@@ -1,0 +1,133 @@
+package middleware
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// TestB6_Decide is the specification of what a failed delivery means.
+func TestB6_Decide(t *testing.T) {
+	var (
+		failed    = errors.New("failed")
+		permanent = Permanent(failed)
+		throttled = &backoff.RetryAfterError{Duration: 2 * time.Hour}
+		late      = fmt.Errorf("%w: %w", delivery.ErrAckDeadline, failed)
+		outage    = fmt.Errorf("%w: %w", inbox.ErrStore, failed)
+		spoiled   = spoiledError{outage}
+		unusable  = unusableKey{inbox.ErrInvalidKey}
+
+		schedule  = []time.Duration{time.Second, time.Minute}
+		immediate = RetryPolicy{MaxAttempts: 3}
+		held      = RetryPolicy{MaxAttempts: 3, Pauses: schedule, Longest: time.Hour}
+		aside     = RetryPolicy{MaxAttempts: 3, Pauses: schedule, Longest: time.Hour, Aside: true}
+		unlimited = RetryPolicy{MaxAttempts: -1, Pauses: schedule}
+	)
+	for _, test := range []struct {
+		rule    string
+		policy  RetryPolicy
+		failure failure
+		want    disposition
+	}{
+		// Failures that count as attempts.
+		{"without a schedule, a failure is nacked", immediate, failure{cause: failed, attempts: 1},
+			disposition{action: nack, count: countAttempt}},
+		{"with a schedule, the delivery is held", held, failure{cause: failed, attempts: 1},
+			disposition{action: holdUnacked, count: countAttempt, wait: time.Second, jitter: around}},
+		{"with Aside, the message is retried from the inbox", aside, failure{cause: failed, attempts: 2},
+			disposition{action: retryLater, count: countAttempt, queue: true, wait: time.Minute, jitter: around}},
+		{"the last delay repeats", unlimited, failure{cause: failed, attempts: 100},
+			disposition{action: holdUnacked, count: countAttempt, wait: time.Minute, jitter: around}},
+		{"a held delivery that delays others moves to the retry queue", held, failure{cause: failed, attempts: 1, counted: true, crowded: true},
+			disposition{action: retryLater, count: countAttempt, queue: true, wait: time.Second, jitter: around}},
+		{"a message without a source moves to the retry queue", held, failure{cause: failed, attempts: 1, source: fromNowhere},
+			disposition{action: retryLater, count: countAttempt, queue: true, wait: time.Second, jitter: around}},
+		{"the last attempt is dead", held, failure{cause: failed, attempts: 3},
+			disposition{action: markDead, count: countAttempt, hook: runHook, line: logDeadAfterAttempts}},
+		{"a permanent error is dead at once", aside, failure{cause: permanent, attempts: 1},
+			disposition{action: markDead, count: countAttempt, queue: true, hook: runHook, line: logDeadPermanently}},
+		{"a message that may be processed is dead without compensation", immediate, failure{cause: failed, attempts: 3, mayBeProcessed: true},
+			disposition{action: markDead, count: countAttempt, hook: recordHook, line: logDeadAfterAttempts}},
+
+		// Failures that the store excuses if they come too soon.
+		{"a requested delay replaces the schedule, up to Longest", aside, failure{cause: throttled, attempts: 1},
+			disposition{action: retryLater, count: countAttempt, queue: true, grace: true, wait: time.Hour, jitter: atLeast}},
+		{"without Longest, a requested delay is ignored", unlimited, failure{cause: throttled, attempts: 1},
+			disposition{action: holdUnacked, count: countAttempt, grace: true, wait: time.Second, jitter: around}},
+		{"the grace period applies once per delivery", held, failure{cause: throttled, attempts: 1, counted: true, crowded: true},
+			disposition{action: retryLater, count: countAttempt, queue: true, wait: time.Hour, jitter: atLeast}},
+		{"a message that stays unacked can return early", held, failure{cause: failed, attempts: 1, inPlace: true},
+			disposition{action: holdUnacked, count: countAttempt, early: true, wait: time.Second, jitter: around}},
+		{"so can a message that the retry queue has not taken", aside, failure{cause: failed, attempts: 1, queueFailed: true},
+			disposition{action: holdUnacked, count: countAttempt, early: true, wait: time.Second, jitter: around}},
+		{"so can a message whose ack is late", aside, failure{cause: late, attempts: 1},
+			disposition{action: retryLater, count: countAttempt, queue: true, early: true, wait: time.Second, jitter: around}},
+		{"CountBeforeStart counts an early delivery", held, failure{cause: failed, attempts: 1, inPlace: true, counted: true},
+			disposition{action: holdUnacked, count: countAttempt, wait: time.Second, jitter: around}},
+
+		// Failures that do not count.
+		{"a duplicate is acked", aside, failure{cause: permanent, attempts: 3, duplicate: true},
+			disposition{action: ackDuplicate}},
+		{"a message without a valid consumer is nacked", aside, failure{cause: failed, badKey: true},
+			disposition{action: nack}},
+		{"an outage is nacked", aside, failure{cause: outage, attempts: 3},
+			disposition{action: nack}},
+		{"an outage reverts CountBeforeStart", aside, failure{cause: outage, counted: true},
+			disposition{action: nack, count: takeBack}},
+		{"an interrupted rerun of a processed message is acked", aside, failure{cause: inbox.ErrInterrupted, counted: true, duplicate: true},
+			disposition{action: ackDuplicate, count: takeBack}},
+		{"an outage does not make an invalid message dead", aside, failure{cause: outage, badID: true, badKey: true},
+			disposition{action: nack}},
+		{"a handler's nack is held", held, failure{cause: errNacked, nacks: 2},
+			disposition{action: holdUnacked, wait: time.Minute}},
+		{"with Aside, a handler's nack is retried from the inbox", aside, failure{cause: errNacked, nacks: 1},
+			disposition{action: retryLater, queue: true, wait: time.Second, jitter: around}},
+		{"a nacked retry keeps its row", held, failure{cause: errNacked, nacks: 1, source: fromRetryQueue},
+			disposition{action: retryLater, queue: true, wait: time.Second, jitter: around}},
+		{"a nacked retry is never held", held, failure{cause: errNacked, nacks: 1, source: fromRetryQueue, queueFailed: true},
+			disposition{action: nack}},
+		{"the inbox subscriber delays a nacked accepted message", aside, failure{cause: errNacked, nacks: 1, source: fromAccept},
+			disposition{action: nack}},
+		{"after a nack that has reached the broker, the next delivery waits", aside, failure{cause: errNacked, nacks: 1, nackSent: true},
+			disposition{action: nack, wait: time.Second}},
+		{"after a spoiled transaction, the next delivery waits", aside, failure{cause: spoiled, nacks: 1},
+			disposition{action: nack, wait: time.Second}},
+		{"an unfinished message is stored", immediate, failure{kind: unfinished, cause: permanent},
+			disposition{action: retryLater, queue: true, wait: time.Second, jitter: around}},
+
+		// Messages that are dead without further attempts.
+		{"an invalid key", aside, failure{cause: unusable, badKey: true},
+			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
+		{"an invalid ID, whatever the error", aside, failure{cause: failed, badID: true, badKey: true},
+			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
+		{"the retry of an invalid message's hook", aside, failure{kind: invalid, cause: failed},
+			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
+		{"a crash in the last attempt", aside, failure{kind: crashed, cause: errBegun, counted: true},
+			disposition{action: markDead, hook: runHook, line: logDeadAfterCrashes}},
+		{"a swallowed error of a stored message", aside, failure{kind: swallowed, cause: errSwallowed},
+			disposition{action: markDead, count: countAttempt, hook: runHook, line: logDeadSwallowed}},
+		{"a dropped retry may be filtered, so it runs no hook", aside, failure{kind: dropped, cause: errDropped},
+			disposition{action: markDead, hook: skipHook, line: logDeadSwallowed}},
+		{"a reused ID may be a duplicate, so it runs no hook", aside, failure{kind: reused, cause: failed},
+			disposition{action: markDead, hook: skipHook, line: deadReusedLine()}},
+
+		// A failed dead hook has no attempt limit.
+		{"a failed hook is held", held, failure{kind: hookFailed, cause: permanent, attempts: 3},
+			disposition{action: holdUnacked, count: countAttempt, wait: time.Minute, jitter: around}},
+		{"the failed hook of a stored message keeps its row", held, failure{kind: hookFailed, cause: failed, attempts: 3, source: fromAccept},
+			disposition{action: retryLater, count: countAttempt, queue: true, wait: time.Minute, jitter: around}},
+		{"the backoff of a failed hook has a limit", aside, failure{kind: hookFailed, cause: failed, attempts: 100},
+			disposition{action: retryLater, count: countAttempt, queue: true, wait: 5 * time.Minute, jitter: around}},
+	} {
+		t.Run(test.rule, func(t *testing.T) {
+			require.Equal(t, test.want, decide(policy{RetryPolicy: test.policy}, test.failure))
+		})
+	}
+}

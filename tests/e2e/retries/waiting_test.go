@@ -1,0 +1,275 @@
+package retries_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// after returns a middleware that calls fn after a success, and returns its error.
+func after(fn func(*message.Message) error) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(m *message.Message) ([]*message.Message, error) {
+			if _, err := next(m); err != nil {
+				return nil, err
+			}
+			return nil, fn(m)
+		}
+	}
+}
+
+type tenantInContext struct{}
+
+var withTenant = before(func(m *message.Message) error {
+	m.SetContext(context.WithValue(m.Context(), tenantInContext{}, "north"))
+	return nil
+})
+
+func keyWithTenant(m *message.Message) (tenant, key string) {
+	tenant, _ = m.Context().Value(tenantInContext{}).(string)
+	return tenant, m.Metadata["key"]
+}
+
+func TestA28_ClaimCheckKeepsThePayloadOfAWaitingMessage(t *testing.T) {
+	withDelays(t, func(t *testing.T, a *app, delay delay) {
+		h := a.addHook()
+		a.sub.IdempotencyKey = keyWithTenant
+		var deleted sync.Map
+		load := before(func(m *message.Message) error {
+			if _, gone := deleted.Load(m.UUID); gone {
+				return errors.New("the payload is deleted")
+			}
+			return nil
+		})
+		b, release := delay(a, load, after(func(m *message.Message) error { deleted.Store(m.UUID, true); return nil }), withTenant)
+		b.send(charge("a", "1", "key", "k"), charge("a", "2", "key", "k"))
+		release()
+		require.Equal(t, []string{"charge"}, a.finish())
+		require.Empty(t, a.dead())
+		require.Empty(t, h.commits.all())
+	})
+}
+
+func TestA28_WaitingMessageIsDroppedAsOnItsFirstDelivery(t *testing.T) {
+	errPaid := errors.New("already paid")
+	for name, drop := range map[string]message.HandlerMiddleware{
+		"ignored error": wm.NewIgnoreErrors([]error{errPaid}).Middleware,
+		"filter": func(next message.HandlerFunc) message.HandlerFunc {
+			return func(m *message.Message) ([]*message.Message, error) {
+				if m.UUID == "a" {
+					return nil, nil
+				}
+				return next(m)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDelays(t, func(t *testing.T, a *app, delay delay) {
+				h := a.addHook()
+				a.sub.IdempotencyKey, a.cfg.Retry.CountBeforeStart = keyWithTenant, true
+				a.handler = func(m *message.Message) error {
+					if m.UUID == "a" {
+						return errPaid
+					}
+					return a.commit(m, m.UUID)
+				}
+				b, release := delay(a, drop, withTenant)
+				b.send(ordered("a"), ordered("b"))
+				release()
+				require.Equal(t, []string{"b"}, a.finish())
+				require.Empty(t, a.dead())
+				require.Empty(t, h.commits.all())
+				require.Zero(t, a.attempts("a"))
+			})
+		})
+	}
+}
+
+// A replay resets the failure count, but an operator has asked for its result.
+func TestA28_ReplayIsNotDropped(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.disableRetries()
+		a.fail(a.start(), msg("a"))
+		a.stop()
+		a.down.Store(true)
+		a.start(wm.NewIgnoreErrors([]error{errDown}).Middleware)
+		require.Equal(t, 1, a.replay())
+		require.Empty(t, a.finish())
+		require.Len(t, a.dead(), 1)
+	})
+}
+
+func TestA28_StrictRejectsTheIgnoredErrorOfAWaitingMessage(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.beStrict()
+		b, release := pausing(a, wm.NewIgnoreErrors([]error{errDown}).Middleware)
+		b.send(msg("a"))
+		a.down.Store(true)
+		release()
+		advance(time.Minute)
+		require.Equal(t, 1, a.attempts("a"))
+		require.Empty(t, a.dead())
+		a.down.Store(false)
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestA28_ProcessedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
+	for _, setup := range []string{"Strict", "dead-letter topic"} {
+		t.Run(setup, func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, a *app) {
+				var letters recorder
+				if setup == "Strict" {
+					a.cfg.Strict, a.cfg.AcceptWarnings = true, []string{"database_can_lose_messages"}
+					a.sub.Ordered = router.Off
+				} else {
+					a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &letters}
+				}
+				b := a.start(after(func(*message.Message) error { return errors.New("the audit has failed") }))
+				b.send(ordered("a"), ordered("b"), ordered("a"))
+				require.Equal(t, []string{"a", "b"}, a.effects.all())
+				require.Zero(t, a.stored())
+				a.accept(msg("c"))
+				require.Equal(t, []string{"a", "b", "c"}, a.finish())
+				require.Empty(t, a.dead())
+				require.Empty(t, letters.all())
+			})
+		})
+	}
+}
+
+// Timeout leaves its canceled context on the message, so the second run is always interrupted.
+func TestA28_ProcessedMessageIsAckedAfterAnInterruptedRerun(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.start(wm.Duplicator, wm.Timeout(time.Minute)).send(msg("a"), msg("a"))
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestA28_CopyOfAWaitingMessageDoesNotRunAfterItsHook(t *testing.T) {
+	for name, resent := range map[string]*message.Message{
+		"metadata": charge("a", "2", "key", "k"),
+		"payload":  withPayload("a", "rebuilt", "order", "o1", "key", "k"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDelays(t, func(t *testing.T, a *app, delay delay) {
+				h := a.addHook()
+				var declined atomic.Bool
+				a.handler = func(m *message.Message) error {
+					if !declined.Swap(true) {
+						return middleware.Permanent(errDown)
+					}
+					return a.commit(m, m.UUID)
+				}
+				var successes recorder
+				b, release := delay(a, after(func(m *message.Message) error { successes.add(m.UUID); return nil }))
+				b.send(charge("a", "1", "key", "k"), ordered("b"), resent)
+				release()
+				require.Equal(t, []string{"b"}, a.finish())
+				require.Equal(t, []string{"charge"}, h.commits.all())
+				require.Len(t, a.dead(), 1)
+				require.NotContains(t, successes.all(), "a", "a claim check would delete the payload of the dead message")
+			})
+		})
+	}
+}
+
+func TestA28_ProvisionalKeyIsLoggedOnce(t *testing.T) {
+	fromTopic := func(m *message.Message) (string, string) {
+		return message.SubscribeTopicFromCtx(m.Context()), m.Metadata["key"]
+	}
+	for name, test := range map[string]struct {
+		cfg        router.SubscriberConfig
+		middleware message.HandlerMiddleware
+		lines      int
+	}{
+		"context":          {router.SubscriberConfig{IdempotencyKey: keyWithTenant}, withTenant, 1},
+		"changed metadata": {router.SubscriberConfig{IdempotencyKey: fromTopic}, keyPerTenant, 1},
+		"topic":            {router.SubscriberConfig{IdempotencyKey: fromTopic}, withTenant, 0},
+		"no key":           {router.SubscriberConfig{}, withTenant, 0},
+		"probed":           {router.SubscriberConfig{IdempotencyKey: keyWithTenant, ProbeMiddlewares: true}, withTenant, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				a.sub = test.cfg
+				b, release := pausing(a, test.middleware)
+				b.send(msg("a", "tenant", "north", "key", "1"), msg("b", "tenant", "north", "key", "2"))
+				release()
+				require.ElementsMatch(t, []string{"a", "b"}, a.finish())
+				require.Equal(t, test.lines, a.log.Count("info", "idempotency_key_provisional", "from the delivered message", "ProbeMiddlewares"))
+			})
+		})
+	}
+}
+
+func TestA28_HandlerWithoutMiddlewaresHasOneRow(t *testing.T) {
+	withDelays(t, func(t *testing.T, a *app, delay delay) {
+		a.sub.IdempotencyKey = keyWithTenant
+		b, release := delay(a)
+		waiting := a.stored().Waiting
+		b.send(charge("a", "1", "key", "k"), charge("a", "2", "key", "k"))
+		require.Equal(t, waiting+1, a.stored().Waiting)
+		a.mustCancel("a")
+		b.send(charge("a", "3", "key", "k"))
+		require.Equal(t, waiting, a.stored().Waiting)
+		release()
+		b.send(charge("b", "4", "key", "k"))
+		require.Empty(t, a.finish())
+	})
+}
+
+// The broker changes the metadata of each redelivery, and ignores an overdue ack.
+func TestA28_RedeliveriesEndWithoutAProbe(t *testing.T) {
+	for middlewares, want := range []int32{1, 2} {
+		t.Run(fmt.Sprint(middlewares, " middlewares"), func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				a.disableRetries()
+				a.handler = untilCanceled
+				var entered atomic.Int32
+				runs := a.countRuns()
+				b := a.start([]message.HandlerMiddleware{before(func(*message.Message) error { entered.Add(1); return nil })}[:middlewares]...)
+				for deliveries := range want + 1 {
+					require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", fmt.Sprint(deliveries)), time.Second)))
+				}
+				require.EqualValues(t, want, runs.Load())
+				require.EqualValues(t, middlewares*int(want), entered.Load())
+				require.Len(t, a.dead(), 1)
+			})
+		})
+	}
+}
+
+func TestA28_ChainProbesOnlyIfAsked(t *testing.T) {
+	for probe, erased := range map[bool]int{false: 0, true: 1} {
+		t.Run(fmt.Sprint("probe ", probe), func(t *testing.T) {
+			inMemory(t, func(t *testing.T, a *app) {
+				var successes recorder
+				chain, err := middleware.Chain(middleware.ChainConfig{
+					Inbox: a.store, InboxConfig: middleware.InboxConfig{IdempotencyKey: keyWithTenant}, Policy: aside, ProbeMiddlewares: probe,
+					Application: []message.HandlerMiddleware{after(func(m *message.Message) error { successes.add(m.UUID); return nil }), withTenant},
+				})
+				require.NoError(t, err)
+				_, err = a.store.(operator).Pause(t.Context(), inbox.Pause{Name: a.consumer})
+				require.NoError(t, err)
+				a.startPlain("orders", "orders", chain...).send(keyed("a"))
+				require.Len(t, successes.all(), erased)
+				result, err := a.store.(operator).Erase(t.Context(), inbox.Erasure{Tenant: "north"})
+				require.NoError(t, err)
+				require.Equal(t, erased, result.Canceled)
+			})
+		})
+	}
+}
