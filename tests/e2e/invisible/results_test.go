@@ -50,7 +50,13 @@ func (r *run) collect() {
 	dead, err := r.inbox.ListDead(r.ctx, inboxstore.DeadFilter{})
 	r.check(err)
 	for _, row := range dead {
-		r.add("dead messages", row.Envelope.Message.UUID)
+		id := row.Envelope.Message.UUID
+		if r.hasDoubtfulCopies() {
+			id, _, _ = strings.Cut(id, "#")
+		}
+		if !r.hasDoubtfulCopies() || !slices.Contains(r.results["dead messages"], id) {
+			r.add("dead messages", id)
+		}
 	}
 	for _, subject := range []string{"published receipts", "published ticks", "dead messages"} {
 		slices.Sort(r.results[subject])
@@ -67,6 +73,17 @@ func (r *run) backlog() (pending, dead int64) {
 		pending, dead = pending+b.Pending, dead+b.Dead
 	}
 	return pending, dead
+}
+
+// hasDoubtfulCopies reports whether a duplicate can get an extra row, "ID#DIGEST", because it is stored without a probe.
+func (r *run) hasDoubtfulCopies() bool { return r.Middleware == "nothing" }
+
+// doubtfulCopies counts the extra rows that are not processed or canceled.
+func (r *run) doubtfulCopies() (n int) {
+	if r.hasDoubtfulCopies() {
+		r.check(r.db.QueryRowContext(r.ctx, "SELECT count(*) FROM inbox_stored WHERE message_id LIKE '%#%' AND state <> 'processed'").Scan(&n))
+	}
+	return n
 }
 
 func (r *run) find(e *event) []inbox.Finding {

@@ -198,6 +198,7 @@ func (r *run) operate(s step) {
 		erased  inbox.EraseResult
 		err     error
 	)
+	copies := r.doubtfulCopies()
 	switch s.op {
 	case find:
 		r.report(s, r.states(e.payment))
@@ -217,10 +218,12 @@ func (r *run) operate(s step) {
 	}
 	r.check(err)
 	switch {
+	case (s.op == replay || s.op == discard) && r.hasDoubtfulCopies():
+		r.report(s, min(changed.Changed, 1))
 	case s.op == replay || s.op == discard:
 		r.report(s, changed.Changed)
 	case s.op == erase || s.op == eraseAll:
-		r.report(s, erased.Canceled) // the other counts include payloads that a pause stores and a purge deletes
+		r.report(s, erased.Canceled-(copies-r.doubtfulCopies())) // the other counts include payloads that a pause stores and a purge deletes
 	case len(e.messages) > 1:
 		r.report(s, result.InTime) // any message of the payment can be the processed one
 	default:
