@@ -45,7 +45,10 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	}
 	e.writer, e.holder = writer{j}, newHolder(j)
 	e.queuer, e.deadline = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}, deadline{job: j}
-	e.seam.init(e)
+	e.seam.e, j.names = e, identity.Plain{Entered: &j.record}
+	if !a.ids.Final || j.record.Delivery.Stored != nil {
+		e.seam.watch()
+	}
 	return e
 }
 

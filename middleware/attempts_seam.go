@@ -26,11 +26,11 @@ func newConsumers(store FailureStore, cfg AttemptsConfig) *rewriting.Consumers {
 	return &rewriting.Consumers{Functions: cfg.functions(), Parts: identity.PartStoreOf(store), ReadCopy: identity.ReaderOf(store)}
 }
 
-func (s *seam) init(e *executor) {
-	stored := e.record.Delivery.Stored
-	s.e, s.watches, e.names = e, !e.ids.Final || stored != nil && rewriting.InRow(stored), identity.Plain{Entered: &e.record}
-	if s.watches {
-		s.watcher = rewriting.Watcher{Consumers: e.consumers, Host: host{e}, Entered: &e.record, Context: e.ctx}
+// watch starts the watcher. Without middlewares, only a stored message can need it, because of its row.
+func (s *seam) watch() {
+	e := s.e
+	if !e.ids.Final || rewriting.InRow(e.record.Delivery.Stored) {
+		s.watches, s.watcher = true, rewriting.Watcher{Consumers: e.consumers, Host: host{e}, Entered: &e.record, Context: e.ctx}
 		s.choose()
 	}
 }
@@ -162,7 +162,8 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 // skipsHandler reports whether msg belongs to a probe. A library middleware among the application's
 // middlewares must not record it as processed.
 func skipsHandler(msg *message.Message) bool {
-	return delivery.ProbeIn(msg.Context()) != nil && delivery.Of(msg) != nil
+	d := delivery.In(msg.Context())
+	return d != nil && d.Probe != nil && delivery.Of(msg) != nil
 }
 
 // realDelivery returns d, or the delivery for which d is a probe.

@@ -31,11 +31,3 @@ func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func
 	probe.Message = entered.Message(probe)
 	return probe
 }
-
-// ProbeIn returns the probe to which ctx belongs, or nil.
-func ProbeIn(ctx context.Context) *Probe {
-	if d := In(ctx); d != nil {
-		return d.Probe
-	}
-	return nil
-}

@@ -61,14 +61,14 @@ func blameMiddlewares(d *delivery.Delivery, err error) error {
 func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		if probe := delivery.ProbeIn(ctx); probe != nil && s.Attempts != nil {
-			probe.Identify(msg)
-			return nil, probe.Err
-		}
 		d, watched := delivery.In(ctx), delivery.Watched(ctx)
+		if d != nil && d.Probe != nil && s.Attempts != nil {
+			d.Probe.Identify(msg)
+			return nil, d.Probe.Err
+		}
 		d.StartRun()
 		var produced []*message.Message
-		err := announcePart(s.Attempts, d, msg)
+		err := s.announcePart(d, msg)
 		if err == nil {
 			produced, err = next(msg)
 		}
@@ -89,15 +89,15 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 	}
 }
 
-// announcePart calls [Attempts.NextPart] unless msg is the first of its delivery. attempts and d may be nil.
-func announcePart(attempts Attempts, d *delivery.Delivery, msg *message.Message) error {
-	if d == nil || attempts == nil {
+// announcePart calls [Attempts.NextPart] unless msg is the first of its delivery. d may be nil.
+func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error {
+	if d == nil || s.Attempts == nil || s.Application.None {
 		return nil
 	}
 	if _, again := d.Confirmed(); !again {
 		return nil
 	}
-	err := attempts.NextPart(msg)
+	err := s.Attempts.NextPart(msg)
 	if err != nil {
 		d.Leave(err)
 	}
