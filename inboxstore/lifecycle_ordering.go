@@ -203,7 +203,9 @@ func (l sqlLanes) Lane(ctx context.Context, p inbox.Postponed, details delivery.
 	if !l.store.has("postponed") {
 		return delivery.Lane{}, l.store.Validate()
 	}
-	return l.store.findLane(ctx, &p, details)
+	lane, err := l.store.findLane(ctx, &p, details)
+	lane.Key = p.OrderingKey
+	return lane, err
 }
 
 func (l sqlLanes) Summarize(ctx context.Context, consumer string) delivery.Summary {

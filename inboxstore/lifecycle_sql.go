@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -78,12 +79,19 @@ func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, err
 	return r, nil
 }
 
-func (s *Store) neverFailed(ctx context.Context, held *claim) bool {
-	var r *record
-	return s.has("lock_record") && s.own(ctx, func(ctx context.Context) (err error) {
-		r, err = s.lock(ctx, held.lease)
+func (s *Store) neverFailed(ctx context.Context, held *claim) (never bool, err error) {
+	if !s.has("lock_record") {
+		return false, nil
+	}
+	err = s.own(ctx, func(ctx context.Context) error {
+		r, err := s.lock(ctx, held.lease)
+		never = err == nil && !r.lastError.Valid
 		return err
-	}) == nil && !r.lastError.Valid
+	})
+	if errors.Is(err, inbox.ErrInFlight) { // the lease is lost, or the row is finished
+		return false, nil
+	}
+	return never, err
 }
 
 // lockFailed locks and loads the row that a subscriber has leased. The returned record gets the

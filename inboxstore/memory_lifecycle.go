@@ -86,11 +86,11 @@ func (m *Memory) failRetry(held *claim, failed *record) (*memoryRetry, error) {
 	return r, nil
 }
 
-func (m *Memory) neverFailed(_ context.Context, held *claim) bool {
+func (m *Memory) neverFailed(_ context.Context, held *claim) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.retries[identities(held.key)[0]]
-	return r != nil && r.receipt == held.lease.Receipt && !r.lastError.Valid
+	return r != nil && r.receipt == held.lease.Receipt && !r.lastError.Valid, nil
 }
 
 // enqueue appends a record to the retry queue. If the queue already has the message, that entry

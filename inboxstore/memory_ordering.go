@@ -96,7 +96,7 @@ func (l memoryLanes) Lane(_ context.Context, p inbox.Postponed, details delivery
 	l.memory.mu.Lock()
 	defer l.memory.mu.Unlock()
 	merged := l.memory.mergeKeys(&p, details)
-	return delivery.Lane{Head: l.memory.head(p), Merged: merged}, nil
+	return delivery.Lane{Key: p.OrderingKey, Head: l.memory.head(p), Merged: merged}, nil
 }
 
 // Summarize reads nothing, because a Memory has no query to save.

@@ -148,7 +148,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
 		Stored:   &delivery.Stored{Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1},
 	}
-	held.state, state.Stored.OnlyWaited = state, held.onlyWaited
+	held.state, state.Stored.OnlyWaited, state.Stored.Failed = state, held.onlyWaited, held.failedBefore
 	d.source.hold(held)
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
@@ -257,7 +257,7 @@ type starter interface {
 	// start records that the delivery has started. It reports whether held is still the lease.
 	start(ctx context.Context, held *claim) (current bool, err error)
 	// neverFailed reports whether the leased row of the retry queue is known to have no last error.
-	neverFailed(ctx context.Context, held *claim) bool
+	neverFailed(ctx context.Context, held *claim) (bool, error)
 	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
 }
 

@@ -30,8 +30,9 @@ type claim struct {
 	ordered      bool        // the row has an ordering key
 	failedBefore bool        // an earlier delivery has failed
 
-	readHistory sync.Once // sets neverFailed
+	readHistory sync.Once // sets neverFailed and historyErr
 	neverFailed bool
+	historyErr  error
 
 	mu      sync.Mutex
 	open    int       // open transactions that have fenced the row (see Store.fence)
@@ -45,17 +46,17 @@ type claim struct {
 func (c *claim) String() string { return c.lease.String() }
 
 // onlyWaited implements [delivery.Stored.OnlyWaited]. A replay resets the failure count, so only the row's
-// last error shows whether the message has ever failed. If the row cannot be read, the result is false.
-func (c *claim) onlyWaited() bool {
+// last error shows whether the message has ever failed.
+func (c *claim) onlyWaited() (bool, error) {
 	if !c.retry || c.failedBefore {
-		return false
+		return false, nil
 	}
 	c.readHistory.Do(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), settleTimeout)
 		defer cancel()
-		c.neverFailed = c.store.lifecycle().(starter).neverFailed(ctx, c)
+		c.neverFailed, c.historyErr = c.store.lifecycle().(starter).neverFailed(ctx, c)
 	})
-	return c.neverFailed
+	return c.neverFailed, c.historyErr
 }
 
 // claimOf returns the subscriber's lease in key.Claim, if that subscriber uses store or a store

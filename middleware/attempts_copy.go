@@ -16,7 +16,7 @@ import (
 var errCopy = fmt.Errorf("%w: the message has failed under its own ID, so this copy is deleted", inbox.ErrInFlight)
 
 // dropCopy runs inside the application's middlewares, and decides about a doubtful copy; see [identity.Plain].
-// If the copy is the same message as a row that has failed since, it must not give that message further
+// If the copy is the same message as a row that has failed in its handler since, it must not give that message further
 // attempts, which could succeed after its dead hook.
 func (a *attemptsStage) dropCopy(msg *message.Message) error {
 	d := delivery.In(msg.Context())
@@ -28,10 +28,14 @@ func (a *attemptsStage) dropCopy(msg *message.Message) error {
 		return nil
 	}
 	original, err := a.readCopy(uow.Detach(msg.Context()), key)
+	drop := err == nil && identity.IsCopyOf(d, original)
+	if drop && !d.Stored.Failed { // an operator's replay must run
+		drop, err = d.Stored.OnlyWaited()
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
-	if !identity.IsCopyOf(d, original) || !d.Stored.OnlyWaited() {
+	if !drop {
 		return nil
 	}
 	d.Stored.Dropped.Store(true)

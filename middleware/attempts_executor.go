@@ -139,15 +139,18 @@ func (e *executor) deliver() ([]*message.Message, error) {
 		_, err = e.settle(e.names.Failed(e.ctx), e.failure(dropped, errDropped, false))
 		return nil, err
 	case outcome == delivery.Unknown && d.HasInbox:
-		d.Report(delivery.Filtered, nil)
-		e.queuer.retireCopy()
+		d.Report(delivery.Filtered, nil) // a stored copy stays, because the middleware may deduplicate
 	case outcome != delivery.Failed:
 		e.queuer.retireCopy()
-	case d.Stored == nil:
-	case d.Stored.OnlyWaited(): // the ack means the same as on a delivery from the broker
-		d.Stored.Dropped.Store(true)
-	default:
-		return produced, e.afterSwallowed(cause, counted)
+	case d.Stored != nil:
+		waited, err := d.Stored.OnlyWaited()
+		if err != nil {
+			return nil, e.afterTransient(e.failure(failedRun, fmt.Errorf("%w: %w", inbox.ErrStore, err), counted))
+		}
+		if !waited {
+			return produced, e.afterSwallowed(cause, counted)
+		}
+		d.Stored.Dropped.Store(true) // the ack means the same as on a delivery from the broker
 	}
 	if counted {
 		e.writer.forget(e.record.Key)
@@ -235,7 +238,7 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 func (e *executor) afterTransient(f failure) error {
 	key := e.record.Key
 	f.badKey, f.nacks, f.nackSent = key.Validate() != nil, e.nacks.get(key)+1, unlessNacked(e.record.Delivery.Message, nil) != nil
-	f.duplicate = e.isProcessedRerun(f.cause)
+	f.duplicate = e.isProcessed(f.cause)
 	d := decide(e.policy, f)
 	if f.counted = false; d.count == takeBack {
 		e.writer.uncount()
@@ -257,14 +260,14 @@ func (e *executor) afterTransient(f failure) error {
 	return e.carryOut(result{failure: f, disposition: d})
 }
 
-// isProcessedRerun reports whether cause has interrupted another run of a message that this delivery has already
-// processed or skipped. Watermill's Timeout leaves a canceled context on the message, so a middleware's second run can
-// fail in every delivery. A pause can stop the immediate retry after a middleware's error.
-func (e *executor) isProcessedRerun(cause error) bool {
+// isProcessed reports whether the transient error cause has followed a run that processed or skipped the message. A
+// middleware can nack after that run, or start another, which Watermill's Timeout has left with a canceled context.
+// A pause can stop the immediate retry after a middleware's error.
+func (e *executor) isProcessed(cause error) bool {
 	d := e.record.Delivery
 	runs := d.Runs()
-	rerun := runs.Passed && runs.LastErr != nil || isPaused(cause) && d.PassedInside()
-	if !rerun || e.ctx.Err() != nil || !e.seam.isWhole() {
+	passed := runs.Passed && runs.LastErr != nil || d.PassedInside() && (isPaused(cause) || errors.Is(cause, errNacked))
+	if !passed || e.ctx.Err() != nil || !e.seam.isWhole() {
 		return false
 	}
 	key, _ := d.Confirmed()

@@ -174,11 +174,11 @@ func (q *queuer) rulesOut(key string) bool {
 }
 
 // lane returns the messages that the inbox stores under an ordering key. ok is false if they are unknown.
-func (q *queuer) lane(ctx context.Context, key string) (lane delivery.Lane, ok bool) {
+func (q *queuer) lane(ctx context.Context, key string, details delivery.Details) (lane delivery.Lane, ok bool) {
 	if q.lanes == nil {
 		return lane, false
 	}
-	lane, err := q.lanes.Lane(ctx, inbox.Postponed{Key: q.record.Key, Topic: q.record.Topic, OrderingKey: key}, q.record.Details)
+	lane, err := q.lanes.Lane(ctx, inbox.Postponed{Key: q.record.Key, Topic: q.record.Topic, OrderingKey: key}, details)
 	return lane, err == nil
 }
 
@@ -187,14 +187,14 @@ func (q *queuer) isMerged() bool {
 	if details := &q.record.Details; q.record.Delivery.Hold.AckDelay <= 0 || details.TopicKey == "" && details.RecordKeys.Record == "" {
 		return false
 	}
-	lane, ok := q.lane(q.ctx, q.policy.OrderingKey)
+	lane, ok := q.lane(q.ctx, q.policy.OrderingKey, q.record.Details)
 	return ok && lane.Merged
 }
 
 // pendingBacklog returns the ordering key of the subscription's paused backlog, unless that backlog is drained.
 func (q *queuer) pendingBacklog() (key string, pending bool) {
 	key = rowformat.BacklogKey(q.record.Topic)
-	if lane, ok := q.lane(q.ctx, key); ok && lane.Head == "" {
+	if lane, ok := q.lane(q.ctx, key, delivery.Details{}); ok && lane.Head == "" {
 		q.record.Delivery.Hold.Backlog.SetPending(false)
 		return "", false
 	}
@@ -295,9 +295,12 @@ func (q *queuer) delayAck() {
 	end := q.began.Add(q.record.Delivery.Hold.AckDelay)
 	ctx, cancel := context.WithDeadline(q.ctx, end)
 	defer cancel()
+	key, details := q.laneKey, q.record.Details
 	for poll := minPoll; timeutil.Sleep(ctx, poll, q.policy.Ending, crowded); poll = min(2*poll, maxPoll) {
-		if lane, _ := q.lane(ctx, q.laneKey); lane.Head == "" {
+		lane, _ := q.lane(ctx, key, details)
+		if lane.Head == "" {
 			return
 		}
+		key, details = lane.Key, delivery.Details{} // the keys are merged, so later polls only read
 	}
 }

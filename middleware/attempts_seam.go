@@ -60,6 +60,7 @@ func (s *seam) run(next message.HandlerFunc) ([]*message.Message, error) {
 	produced, err := s.watcher.Run(s.e.msg, next)
 	if d := s.e.record.Delivery; s.choose() && d.Stored != nil && d.Stored.Broker && !d.Stored.Edited && s.e.record.Provisional() {
 		if key, ok := d.Confirmed(); ok && (key.Tenant != s.e.record.Key.Tenant || key.IdempotencyKey != s.e.record.Key.IdempotencyKey) {
+			s.e.record.Changes.Key.Store(true)
 			s.warnOfProvisionalKey()
 		}
 	}

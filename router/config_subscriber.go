@@ -29,6 +29,8 @@ type SubscriberConfig struct {
 	Consumer string
 	// MessageID returns the ID by which a message is deduplicated. Defaults to the message's UUID.
 	//
+	// If the result depends on a middleware, that middleware counts as changing IDs; see ProbeMiddlewares.
+	//
 	// MessageID and IdempotencyKey receive the message that the middlewares pass on, so they can
 	// read a decrypted payload. They are also called before the middlewares, and must tolerate the
 	// message as the broker delivered it. Those results identify a stored message until it passes

@@ -50,13 +50,18 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 		case outcome != delivery.Failed:
 		case err != nil:
 			h.warnOfOvertaking()
-		case d.Stored == nil || d.Stored.OnlyWaited():
+		case d.Stored == nil || hasOnlyWaited(d.Stored):
 			if err := h.checkSwallowed(ctx, msg, cause); err != nil {
 				return nil, err
 			}
 		}
 		return produced, err
 	}
+}
+
+func hasOnlyWaited(s *delivery.Stored) bool {
+	waited, _ := s.OnlyWaited() // middleware.Attempts gets the same error
+	return waited
 }
 
 // checkSwallowed reports that a middleware has dropped cause. It returns an error if Config.Strict rejects that.

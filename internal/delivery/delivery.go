@@ -152,9 +152,11 @@ type Stored struct {
 	TimedOut func() bool
 	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
 	// Its first call can query the database.
-	OnlyWaited func() bool
-	// Dropped is set if such a message must be deleted without being processed: a middleware has acked it after a
-	// failure, or it is the copy of another row.
+	OnlyWaited func() (bool, error)
+	// Failed is set if the message has spent an attempt since it was stored or replayed.
+	Failed bool
+	// Dropped is set if the message must be deleted without being processed: it has only waited and a middleware has
+	// swallowed its error, or it is the copy of another row.
 	Dropped atomic.Bool
 	// Start, if set, must be called before the handler runs. Until then, the message can be canceled.
 	// After an error, the delivery must be nacked.

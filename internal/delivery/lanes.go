@@ -9,6 +9,8 @@ import (
 
 // Lane describes the stored messages that are ahead of a message.
 type Lane struct {
+	// Key is the ordering key under which they are stored.
+	Key string
 	// Head is the ID of the first of them, or empty if there are none.
 	Head string
 	// Merged is set if the message gets [Details.TopicKey] or [RecordKeys.Partition] instead of its ordering key.

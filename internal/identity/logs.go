@@ -28,7 +28,7 @@ var LogFailedAfterCommit = logline.Risk{
 var LogKeyProvisional = logline.Info{
 	Event:   "idempotency_key_provisional",
 	Message: "WARNING: Cancel and Erase can miss waiting messages",
-	Detail:  "IdempotencyKey reads the context or a middleware's result, so a paused or blocked message gets its tenant and key only when it runs. Until then, erasing its tenant can miss it, and canceling it does not cover a duplicate with another ID.",
+	Detail:  "IdempotencyKey reads the context or a middleware's result, so a paused or blocked message gets its tenant and key only when it runs. Until then, erasing its tenant can miss it, and canceling it does not cover a duplicate with another ID. If a middleware rejects such a duplicate, the dead hook can run for a processed message.",
 	Remedy:  "Compute the tenant and the key from the delivered message. Or set ProbeMiddlewares in SubscriberConfig or ChainConfig, which runs the middlewares without the handler and shows them a success.",
 }
 

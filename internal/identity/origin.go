@@ -25,7 +25,8 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	default:
 		r.Details.IDs = delivery.IDsUnknown
 	}
-	if d.Stored != nil {
+	if d.Stored != nil { // the process that stored the message may not have known that keys change
+		r.Details.KeyFromMessage = r.Details.KeyFromMessage && !r.Changes.Key.Load()
 		return r
 	}
 	if r.Details.KafkaValues = introspect.SaveKafkaValues(ctx); delivery.UnreadableIn(ctx) != nil {

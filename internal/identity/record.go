@@ -167,7 +167,7 @@ func (r Record) ForDeadHook(id string) Record {
 	r = r.Distinct()
 	row, details := r.Key.MessageID, &r.Details
 	details.RowID, details.MessageID = row, id
-	details.KeysStable = r.Changes.SameKey.Load() && !r.Changes.Key.Load()
+	details.KeysStable = r.resolver.Final || r.Changes.SameKey.Load() && !r.Changes.Key.Load()
 	switch {
 	case id != row:
 		details.FormerID = row

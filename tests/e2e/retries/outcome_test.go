@@ -1,6 +1,7 @@
 package retries_test
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -63,5 +64,24 @@ func TestA4_B10_RejectedOriginalOfAnEditIsAcknowledged(t *testing.T) {
 		a.fail(b, msg("a"))
 		require.Empty(t, a.dead())
 		require.Equal(t, []string{"edited"}, a.finish())
+	})
+}
+
+func TestB11_FilteredRedeliveryKeepsTheStoredRetry(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		var seen atomic.Bool
+		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
+			return func(m *message.Message) ([]*message.Message, error) {
+				if seen.Swap(true) {
+					return nil, nil
+				}
+				return next(m)
+			}
+		})
+		a.fail(b, ordered("a"))
+		b.send(ordered("a"))
+		a.retry()
+		require.Empty(t, a.finish())
+		require.Len(t, a.dead(), 1)
 	})
 }

@@ -207,3 +207,12 @@ func TestB6_MiddlewareRunsOnlyAfterTheDeliveryIsCounted(t *testing.T) {
 		release()
 	})
 }
+
+func TestB14_MessagesWithoutIDsShareTheHookOfTheirKey(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		a.start().send(withPayload("", "a", "key", "k1"), withPayload("", "a", "key", "k1"))
+		require.Empty(t, a.finish())
+		require.Len(t, h.commits.all(), 1)
+	})
+}

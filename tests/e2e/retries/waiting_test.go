@@ -187,6 +187,61 @@ func TestA28_CopyOfAWaitingMessageDoesNotRunAfterItsHook(t *testing.T) {
 	}
 }
 
+func TestA28_RejectedCopyDoesNotRunAfterTheHook(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		var declined, rejected atomic.Bool
+		a.handler = func(m *message.Message) error {
+			if !declined.Swap(true) {
+				return middleware.Permanent(errDown)
+			}
+			return a.commit(m, m.UUID)
+		}
+		b, release := pausing(a, before(func(*message.Message) error {
+			if declined.Load() && !rejected.Swap(true) {
+				return errDown
+			}
+			return nil
+		}))
+		b.send(charge("a", "1"), charge("a", "2"))
+		release()
+		advance(time.Minute)
+		require.True(t, rejected.Load())
+		a.retry()
+		require.Empty(t, a.finish())
+		require.Len(t, h.commits.all(), 1)
+	})
+}
+
+func TestA28_NackAfterTheCommitDoesNotBlockTheKey(t *testing.T) {
+	withDelays(t, func(t *testing.T, a *app, delay delay) {
+		b, release := delay(a, after(func(m *message.Message) error { m.Nack(); return nil }))
+		b.send(ordered("a"), ordered("b"))
+		release()
+		require.Equal(t, []string{"a", "b"}, a.finish())
+	})
+}
+
+// All messages have the same key until a middleware has run. The process learns that only after storing them.
+func TestB14_WaitingMessagesWithAWrongKeyHaveSeparateHooks(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		b, release := pausing(a, before(func(m *message.Message) error {
+			if m.UUID != "a" {
+				return middleware.Permanent(errDown)
+			}
+			m.Metadata["key"] += m.UUID
+			return nil
+		}))
+		for _, id := range []string{"a", "b", "c"} {
+			b.send(msg(id, "key", "order-", "order", "o1"))
+		}
+		release()
+		require.Equal(t, []string{"a"}, a.finish())
+		require.Equal(t, []string{"b", "c"}, h.commits.all())
+	})
+}
+
 func TestA28_ProvisionalKeyIsLoggedOnce(t *testing.T) {
 	fromTopic := func(m *message.Message) (string, string) {
 		return message.SubscribeTopicFromCtx(m.Context()), m.Metadata["key"]
