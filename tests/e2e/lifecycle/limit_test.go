@@ -39,9 +39,15 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 	}
 	m.resumeAll()
 	busy := m.drawHealthy(t)
+	blocked := func() bool {
+		return slices.ContainsFunc(m.model.records, func(other *record) bool { return other.listed && m.model.sameQueue(other, busy) })
+	}
+	if blocked() && !m.cfg.Ordered { // which keys are blocked depends on the goroutine schedule, and the default run needs this operation
+		busy.order = ""
+	}
 	r, name := m.healthyRecord(t, busy.order), pick(t, "cancel", "cancel", "postpone")
 	r.topic = busy.topic
-	if slices.ContainsFunc(m.model.records, func(other *record) bool { return other.listed && m.model.sameQueue(other, busy) }) {
+	if blocked() {
 		return m.accept(r, time.Time{}) // both messages would be blocked
 	}
 	m.logf("deliver %s, and %s %s while it waits for the in-flight limit", busy.id, name, r.id)

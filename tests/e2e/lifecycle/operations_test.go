@@ -118,12 +118,12 @@ func (m *machine) healthyRecord(t *rapid.T, order string) *record {
 
 func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A held delivery does not end before the resume, which an overlap cannot wait for.
-	// A possible duplicate is also held if a middleware rejects it.
-	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || (r.viaAccept || r.viaBroker) && m.sys.app.rejects(r.id))
+	held := m.model.isPaused(r) && !m.cfg.storesPaused()
 	if m.cfg.InboxSubscriber || oneIn(t, 3) || held && m.overlapping {
 		return m.accept(r, time.Time{})
 	}
-	rescue := m.cfg.Rescues && oneIn(t, 2)
+	// A broker with one message in flight cannot ask for a rescue while another delivery is running.
+	rescue := m.cfg.Rescues && oneIn(t, 2) && (!m.cfg.Limited || !m.overlapping)
 	m.logf("deliver %s (rescue: %t)", r.id, rescue)
 	r.viaBroker = true
 	// Only the middlewares can compute the key, also for a message that is paused or blocked.
