@@ -105,7 +105,8 @@ func (m *machine) checkNoData(records []*record) error {
 // inbox can recognize it.
 func (m *machine) checkErased() error {
 	return m.checkNoData(slices.DeleteFunc(slices.Clone(m.model.records), func(r *record) bool {
-		return !r.erased || !r.touched || m.cfg.Rejects
+		extraRow := r.copied && !m.cfg.Tenants // without a probe, a paused redelivery is stored until its run
+		return !r.erased || !r.touched || m.cfg.Rejects || extraRow && m.last.waiting.has(r.id)
 	}))
 }
 

@@ -78,7 +78,8 @@ func (m *model) checkIdle(s snapshot) error {
 			if m.inMemory { // accepted messages and retries are numbered separately
 				ahead = !first.open || !second.open || first.position.from <= second.position.to
 			}
-			return head.backoff && ahead && m.sameQueue(first, second) && !m.mustYield(head, due, s)
+			behindOriginal := due.extra && first == second && first.order != ""
+			return head.backoff && ahead && (behindOriginal || m.sameQueue(first, second)) && !m.mustYield(head, due, s)
 		}
 		if !due.backoff && !m.isPaused(m.record(due.id)) && !slices.ContainsFunc(queued, blocks) {
 			return fmt.Errorf("stuck: %s is due, but is not delivered", due.id)

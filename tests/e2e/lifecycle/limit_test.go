@@ -40,7 +40,7 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 	m.resumeAll()
 	busy := m.drawHealthy(t)
 	blocked := func() bool {
-		return slices.ContainsFunc(m.model.records, func(other *record) bool { return other.listed && m.model.sameQueue(other, busy) })
+		return slices.ContainsFunc(m.model.records, func(other *record) bool { return (other.listed || other.copied) && m.model.sameQueue(other, busy) })
 	}
 	if blocked() && !m.cfg.Ordered { // which keys are blocked depends on the goroutine schedule, and the default run needs this operation
 		busy.order = ""

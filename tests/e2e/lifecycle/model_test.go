@@ -50,6 +50,7 @@ type record struct {
 	position   span // when it joined the queue of its ordering key
 
 	viaBroker, viaAccept, replayed, givenUp bool // at any time
+	copied                                  bool // it was resent during a pause, so it may have an extra row that a snapshot does not show
 	effects, deadLetters                    int
 	effectRun                               int // 1 + the index of the run that took effect in the current step, or 0
 }

@@ -125,6 +125,7 @@ func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A broker with one message in flight cannot ask for a rescue while another delivery is running.
 	rescue := m.cfg.Rescues && oneIn(t, 2) && (!m.cfg.Limited || !m.overlapping)
 	m.logf("deliver %s (rescue: %t)", r.id, rescue)
+	r.copied = r.copied || m.model.isPaused(r) && (r.viaBroker || r.viaAccept)
 	r.viaBroker = true
 	// Only the middlewares can compute the key, also for a message that is paused or blocked.
 	passes := !rescue && !m.sys.app.rejects(r.id) && !r.queued && !m.overlapping
@@ -215,7 +216,8 @@ func (m *machine) retryRows(selected rows) call {
 }
 
 func (m *machine) giveUp(t *rapid.T) call {
-	selected := oneOrAll(t, m.last.waiting)
+	// The model takes a dead row for its message, which the extra row of an accepted or processed message is not.
+	selected := slices.DeleteFunc(slices.Clone(oneOrAll(t, m.last.waiting)), func(r row) bool { return r.extra })
 	for _, row := range selected {
 		m.model.record(row.id).givenUp = true
 	}

@@ -16,6 +16,7 @@ type row struct {
 	id      string
 	seq     int64
 	backoff bool          // it is not due until RetryNow or Reschedule is called
+	extra   bool          // it is a doubtful copy, "ID#DIGEST"
 	found   inbox.Finding // set only in snapshot.pending
 }
 
@@ -99,7 +100,7 @@ func (s *system) list(ctx context.Context, consumers []string, snap *snapshot) e
 		}
 		for _, w := range waiting {
 			if slices.Contains(consumers, w.Consumer) {
-				snap.waiting = append(snap.waiting, row{id: idOf(w.Envelope.Message), seq: w.Seq, backoff: inBackoff(w.Envelope.DueAt)})
+				snap.waiting = append(snap.waiting, row{id: idOf(w.Envelope.Message), seq: w.Seq, backoff: inBackoff(w.Envelope.DueAt), extra: strings.Contains(w.Envelope.Message.UUID, "#")})
 			}
 		}
 	}
@@ -129,7 +130,7 @@ func (s *system) find(ctx context.Context, consumer, id string, snap *snapshot) 
 		case inbox.StateRunning:
 			snap.busy = true
 		case inbox.StateAccepted, inbox.StateWaiting:
-			snap.pending = append(snap.pending, row{id, f.Seq, inBackoff(f.At), f})
+			snap.pending = append(snap.pending, row{id: id, seq: f.Seq, backoff: inBackoff(f.At), extra: f.MessageID != id, found: f})
 		}
 	}
 	return err

@@ -133,8 +133,10 @@ func (s *system) identity() (c middleware.InboxConfig) {
 	if s.cfg.MessageID {
 		c.MessageID = idOf
 	}
-	if s.cfg.IdempotencyKeys {
+	if s.cfg.IdempotencyKeys && s.cfg.Tenants {
 		c.IdempotencyKey = tenantAndKey
+	} else if s.cfg.IdempotencyKeys { // a key that reads the context would be provisional while its message waits
+		c.IdempotencyKey = func(msg *message.Message) (tenant, key string) { return "", body(msg.Payload).key() }
 	}
 	return c
 }
@@ -191,6 +193,7 @@ func (s *system) startRouter(topics []string) error {
 func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	name := s.cfg.bareName(topic)
 	cfg := router.SubscriberConfig{MessageID: s.identity().MessageID, IdempotencyKey: s.identity().IdempotencyKey}
+	cfg.ProbeMiddlewares = s.cfg.Tenants // operators cancel and erase waiting messages by the tenant that the middleware sets
 	var source message.Subscriber = s.brokers[topic]
 	if s.cfg.Ordered && s.cfg.Stated {
 		cfg.Transport = transport.Properties{Ordering: transport.OrderedByTopic, AckDeadline: orderedBroker{}.AckDeadline()}
@@ -243,9 +246,9 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 func (s *system) startChain() error {
 	cfg := middleware.ChainConfig{
 		InboxConfig: s.identity(), Inbox: s.handlerStore(), Outbox: s.outbox, OnDead: s.app.deadHook(),
-		Application: []message.HandlerMiddleware{s.app.middleware},
-		Retry:       middleware.RetryConfig{Tries: s.cfg.Tries, Interval: time.Microsecond},
-		Policy:      middleware.RetryPolicy{Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: true},
+		Application: []message.HandlerMiddleware{s.app.middleware}, ProbeMiddlewares: s.cfg.Tenants,
+		Retry:  middleware.RetryConfig{Tries: s.cfg.Tries, Interval: time.Microsecond},
+		Policy: middleware.RetryPolicy{Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: true},
 	}
 	cfg.Consumer = func(msg *message.Message) string { return s.cfg.consumer(message.SubscribeTopicFromCtx(msg.Context())) }
 	if s.cfg.OrderingKeys {
