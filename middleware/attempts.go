@@ -112,6 +112,7 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	// A broker redelivers failed messages in the same order.
 	a.backoffs.ends.EvictRandom, a.nacks.counts.EvictRandom, a.unacked.counts.EvictRandom = true, true, true
 	a.retryQueue, _ = unwrap.As[Postponer](store)
+	a.inbox, _ = unwrap.As[InboxStore](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
 	a.lanes, a.readCopy = delivery.LanesOf(store), identity.ReaderOf(store)
@@ -125,6 +126,7 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 type attemptsStage struct {
 	store       FailureStore
 	retryQueue  Postponer           // nil if the store is not a Postponer
+	inbox       InboxStore          // nil if the store is not an InboxStore
 	duplicates  Seer                // nil if the store is not a Seer
 	finder      finder              // nil if the store is not a finder
 	lanes       delivery.Lanes      // nil for a custom store

@@ -267,13 +267,7 @@ func (e *executor) isProcessed(cause error) bool {
 	d := e.record.Delivery
 	runs := d.Runs()
 	passed := runs.Passed && runs.LastErr != nil || d.PassedInside() && (isPaused(cause) || errors.Is(cause, errNacked))
-	if !passed || e.ctx.Err() != nil || !e.seam.isWhole() {
-		return false
-	}
-	key, _ := d.Confirmed()
-	ctx, cancel := e.storeContext(e.record)
-	defer cancel()
-	return e.isKnown(ctx, key) // a joined transaction may have been rolled back
+	return passed && e.ctx.Err() == nil && e.seam.isWhole() && e.hasPassed()
 }
 
 // afterSwallowed marks a message from the inbox as dead after a middleware has swallowed its

@@ -79,6 +79,9 @@ func (j *job) storeContext(r identity.Record) (context.Context, context.CancelFu
 
 // isKnown reports whether key is known to be processed or accepted, under the consumer's current or former name.
 func (j *job) isKnown(ctx context.Context, key inbox.Key) bool {
+	if j.isJoined(ctx, key) {
+		return true
+	}
 	if j.duplicates != nil {
 		if found, err := j.duplicates.Seen(ctx, key); found && err == nil {
 			return true
@@ -89,6 +92,31 @@ func (j *job) isKnown(ctx context.Context, key inbox.Key) bool {
 		return found && err == nil
 	}
 	return false
+}
+
+// isJoined reports whether a transaction that the delivery has joined contains the inbox row of key. A successful run
+// does not prove that, because a middleware can roll back to its own savepoint.
+func (j *job) isJoined(ctx context.Context, key inbox.Key) (found bool) {
+	rejoin := j.record.Delivery.Rejoin.Load()
+	if rejoin == nil || j.inbox == nil {
+		return false
+	}
+	_ = (*rejoin)(ctx, func(ctx context.Context) error {
+		outcome, err := j.inbox.TryBegin(ctx, key)
+		found = err == nil && outcome == inbox.Duplicate
+		return errLookupOnly
+	})
+	return found
+}
+
+var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
+
+// hasPassed reports whether the key with which the message has reached the inbox stage is processed or accepted.
+func (j *job) hasPassed() bool {
+	key, _ := j.record.Delivery.Confirmed()
+	ctx, cancel := j.storeContext(j.record)
+	defer cancel()
+	return j.isKnown(ctx, key)
 }
 
 // stateOf returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "". An

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -52,7 +53,8 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	ctx, asDelivered, succeeded := msg.Context(), delivery.Capture(msg), false
 	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
 	var afterJoin []func()
-	if d := delivery.Of(msg); d != nil {
+	d := delivery.Of(msg)
+	if d != nil {
 		delivered = d
 		d.AfterJoin.Store(&afterJoin)
 		defer d.AfterJoin.Store(nil)
@@ -87,6 +89,10 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		for _, fn := range afterJoin {
 			fn()
 		}
+		if d != nil {
+			rejoin := u.rejoin(d, with)
+			d.Rejoin.Store(&rejoin)
+		}
 		return produced, nil
 	case errors.Is(err, uow.ErrWrongType) && !ran:
 		return nil, fmt.Errorf("%w: cannot join the subscriber's transaction: consumer %q and its subscriber %s use different database drivers; open both with database/sql (uow.SQL or uow.SQLX) or both with pgx (pgxuow.Pool): %w",
@@ -101,8 +107,22 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	case work.Err() != nil && ctx.Err() == nil:
 		u.hold(delivered, begun && with.Interrupt != nil)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", deadlineError(ctx, ran, err), err)
+	case !ran && ctx.Err() != nil:
+		return nil, fmt.Errorf("%w before the transaction was joined: %w", inbox.ErrInterrupted, err)
 	}
 	return nil, err
+}
+
+// rejoin returns the function for [delivery.Delivery.Rejoin].
+func (u *unitOfWork) rejoin(d *delivery.Delivery, with uow.Joined) func(context.Context, func(context.Context) error) error {
+	return func(ctx context.Context, fn func(context.Context) error) error {
+		ctx, cancel, _ := beforeDeadline(ctx, d)
+		defer cancel()
+		if err := cmp.Or(d.Err(), ctx.Err()); err != nil { // the subscriber may be using its transaction
+			return err
+		}
+		return u.work.Join(ctx, with, fn)
+	}
 }
 
 // beforeDeadline is like [uow.BeforeDeadline] of delivered, but the result derives from ctx.

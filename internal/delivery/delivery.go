@@ -46,6 +46,9 @@ type Delivery struct {
 	// AfterJoin is set while the delivery runs in a joined transaction. It collects the functions that
 	// run if that work succeeds.
 	AfterJoin atomic.Pointer[[]func()]
+	// Rejoin is set once a run has succeeded in a joined transaction. It calls a function in a savepoint of that
+	// transaction, whose writes are not visible elsewhere yet.
+	Rejoin atomic.Pointer[func(context.Context, func(context.Context) error) error]
 
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport

@@ -1,0 +1,63 @@
+package wmsqlv4_test
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
+)
+
+// Only the subscriber's open transaction shows whether a joined message is processed.
+func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
+	t.Parallel()
+	shared, errAudit := newSite(t), errors.New("the audit has failed")
+	after := func(fn func(*message.Message) error) message.HandlerMiddleware {
+		return func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				if _, err := next(msg); err != nil {
+					return nil, err
+				}
+				return nil, fn(msg)
+			}
+		}
+	}
+	var undone atomic.Bool
+	undoOnce := func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if undone.Swap(true) {
+				return next(msg)
+			}
+			if err := execDirectly(msg, "SAVEPOINT audit"); err != nil {
+				return nil, err
+			}
+			_, err := next(msg)
+			return nil, errors.Join(err, execDirectly(msg, "ROLLBACK TO SAVEPOINT audit"), errAudit)
+		}
+	}
+	for topic, middlewares := range map[string][]message.HandlerMiddleware{
+		"error":  {after(func(*message.Message) error { return errAudit })},
+		"nack":   {after(func(msg *message.Message) error { msg.Nack(); return nil })},
+		"rerun":  {wm.Duplicator, wm.Timeout(time.Minute)},
+		"undone": {undoOnce},
+	} {
+		t.Run(topic, func(t *testing.T) {
+			s := shared.forTopic(topic)
+			s.publish(t, standardSchema, s.id(0))
+			v := s.newService(t, "sql", false)
+			cfg := router.SubscriberConfig{Joiner: wmsqlv4.Joiner, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}}}
+			v.AddConsumerHandler(s.topic, s.topic, router.Configure(v.subscriber, cfg), writeDirectly).AddMiddleware(middlewares...)
+			run(t, v.Router)
+			s.awaitOffset(t, 1, v.log)
+			s.requireOnce(t, 1)
+			require.Equal(t, topic == "undone", v.log.Has("info", "retry_scheduled"), "%s", v.log)
+			require.False(t, v.log.Has("error", "message_dead"), "%s", v.log)
+		})
+	}
+}
