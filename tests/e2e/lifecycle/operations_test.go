@@ -118,7 +118,8 @@ func (m *machine) healthyRecord(t *rapid.T, order string) *record {
 
 func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A held delivery does not end before the resume, which an overlap cannot wait for.
-	held := m.model.isPaused(r) && !m.cfg.storesPaused()
+	// A possible duplicate is also held if a middleware rejects its probe.
+	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || m.cfg.Tenants && (r.viaAccept || r.viaBroker) && m.sys.app.rejects(r.id))
 	if m.cfg.InboxSubscriber || oneIn(t, 3) || held && m.overlapping {
 		return m.accept(r, time.Time{})
 	}
