@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/rewriting"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -137,7 +136,7 @@ type attemptsStage struct {
 	warned      sync.Map // see isFirst
 
 	ids       identity.Resolver
-	consumers *rewriting.Consumers // see seam
+	consumers *consumers // see seam
 	payloads  identity.Payloads
 	keeper    *payloadKeeper // nil without Config.Strict
 

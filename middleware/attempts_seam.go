@@ -22,8 +22,10 @@ type seam struct {
 	watches bool
 }
 
-func newConsumers(store FailureStore, cfg AttemptsConfig) *rewriting.Consumers {
-	return &rewriting.Consumers{Functions: cfg.functions(), Parts: identity.PartStoreOf(store), ReadCopy: identity.ReaderOf(store)}
+type consumers = rewriting.Consumers
+
+func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
+	return &consumers{Functions: cfg.functions(), Parts: identity.PartStoreOf(store), ReadCopy: identity.ReaderOf(store)}
 }
 
 // watch starts the watcher. Without middlewares, only a stored message can need it, because of its row.
@@ -58,11 +60,9 @@ func (s *seam) run(next message.HandlerFunc) ([]*message.Message, error) {
 		return next(s.e.msg)
 	}
 	produced, err := s.watcher.Run(s.e.msg, next)
-	if d := s.e.record.Delivery; s.choose() && d.Stored != nil && d.Stored.Broker && !d.Stored.Edited && s.e.record.Provisional() {
-		if key, ok := d.Confirmed(); ok && (key.Tenant != s.e.record.Key.Tenant || key.IdempotencyKey != s.e.record.Key.IdempotencyKey) {
-			s.e.record.Changes.Key.Store(true)
-			s.warnOfProvisionalKey()
-		}
+	if r := &s.e.record; s.choose() && r.KeyWasWrong() {
+		r.Changes.Key.Store(true)
+		s.warnOfProvisionalKey()
 	}
 	return produced, err
 }

@@ -58,6 +58,16 @@ func (r Record) Provisional() bool {
 	return !r.Details.KeyConfirmed && r.Distinction == "" && r.Details.InnerID == ""
 }
 
+// KeyWasWrong reports whether a broker's message that the inbox delivers has reached the inbox stage with another tenant
+// or idempotency key than its provisional key.
+func (r *Record) KeyWasWrong() bool {
+	if s := r.Delivery.Stored; s == nil || !s.Broker || s.Edited || !r.Provisional() {
+		return false
+	}
+	key, confirmed := r.Delivery.Confirmed()
+	return confirmed && (key.Tenant != r.Key.Tenant || key.IdempotencyKey != r.Key.IdempotencyKey)
+}
+
 // KeyNeedsMiddlewares reports whether a middleware has changed a tenant or idempotency key of the consumer, or
 // IdempotencyKey reads a context value that a middleware may set.
 func (r Record) KeyNeedsMiddlewares(ctx context.Context) bool {
