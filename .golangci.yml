@@ -67,6 +67,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/jmoiron/sqlx
             - github.com/watermill-inbox/watermill-inbox/dialect
+            - github.com/watermill-inbox/watermill-inbox/internal/ambient
             - github.com/watermill-inbox/watermill-inbox/internal/halfopen
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
@@ -151,6 +152,7 @@ linters:
           allow:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/internal/bounded
+            - github.com/watermill-inbox/watermill-inbox/internal/txmark
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components/delay
@@ -282,6 +284,7 @@ linters:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/watermill-inbox/watermill-inbox/dialect$ # the numbers of MySQL's errors
+            - github.com/watermill-inbox/watermill-inbox/internal/ambient
             - github.com/watermill-inbox/watermill-inbox/internal/halfopen
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
@@ -337,7 +340,7 @@ linters:
       - path: (^|/)(internal/(introspect|testutil)|tests|examples)/|_test\.go$
         linters: [forbidigo]
       # These files describe a type parameter, or implement an interface of database/sql/driver.
-      - path: (^|/)uow/(context|txor|mysqluow/results)\.go$
+      - path: (^|/)(uow/(context|txor|mysqluow/results)|internal/ambient/sql_rows)\.go$
         linters: [forbidigo]
         text: use of `(reflect\.(Type|TypeFor|Interface)|t\.Kind)`
       # Tests and programs are read from the top, their exported names are nobody's interface.

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -147,7 +148,7 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx, asDelivered, completed := msg.Context(), delivery.Capture(msg), false
 	stage := func(context.Context) error { return nil }
-	working, cancel := context.WithCancelCause(uow.Detach(ctx))
+	working, cancel := context.WithCancelCause(txmark.Remove(ctx))
 	defer cancel(nil)
 	stopRenewing := h.renew(working, cancel)
 	defer func() {

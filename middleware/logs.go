@@ -274,6 +274,13 @@ var logIsolationIgnored = logline.Risk{
 	Remedy:  "Set SubscriberConfig.Isolation to that level, or UnitOfWorkConfig.Isolation on a plain router. With a Joiner, set it in the subscriber too.",
 }
 
+var logContextLost = logline.Info{
+	Event:   "context_lost",
+	Message: "WARNING: database call runs outside the transaction",
+	Detail:  "A handler called Do, TxOr or an ambient database with LogOnly, but did not pass the context of its transaction. The call's writes are not rolled back, so a retry repeats them. Each call site is logged once.",
+	Remedy:  "Pass the message's context through the calls in the call_site field, or uow.Detach(ctx) to commit the call separately.",
+}
+
 // Stalled handler transactions.
 var (
 	// Logged when a pool of two or more connections has been full for 10 seconds with callers waiting,

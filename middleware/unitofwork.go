@@ -213,9 +213,12 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, m *member, 
 		produced, err = next(msg)
 		return unlessNacked(msg, err)
 	}
-	begin, options := uow.Detach(ctx), []uow.Option{uow.Retry(u.cfg.Retries)}
+	var begin context.Context
+	options := []uow.Option{uow.Retry(u.cfg.Retries)}
 	if u.runsHandler {
-		begin, options = u.cfg.request(begin, u.cfg.Consumer(msg)), u.cfg.options(options...)
+		begin, options = u.cfg.request(ctx, u.cfg.Consumer(msg)), u.cfg.options(options...)
+	} else {
+		begin = uow.Detach(ctx)
 	}
 	err = u.work.Do(begin, try, options...)
 	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.isLockTimeout(err); waits++ {

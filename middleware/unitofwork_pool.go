@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -23,7 +24,7 @@ import (
 // transaction, if there are several.
 func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members ...*member) *connpool.Request {
 	r := &connpool.Request{
-		Context: uow.Detach(ctx), Spare: c.SpareConnections, Consumer: consumer, Reporter: (*reporter)(c),
+		Context: txmark.Remove(ctx), Spare: c.SpareConnections, Consumer: consumer, Reporter: (*reporter)(c),
 		Members: make([]context.Context, len(members)),
 	}
 	for i, m := range members {
@@ -84,6 +85,11 @@ func (r *reporter) ReportWeakIsolation(consumer string, asked, got sql.Isolation
 		logIsolationIgnored.Log(r.Logger, fields)
 	}
 	return logIsolationIgnored.Err(r.Logger, fields)
+}
+
+// ReportLostContext logs the call site. It never fails the handler.
+func (r *reporter) ReportLostContext(site string) {
+	logContextLost.Log(r.Logger, watermill.LogFields{"call_site": site})
 }
 
 var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)

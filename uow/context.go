@@ -10,6 +10,7 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
@@ -27,9 +28,11 @@ type tx struct {
 	// delivered is set if the transaction belongs to a transport, such as a watermill-sql
 	// subscriber, which may deliver several messages in it.
 	delivered bool
-	part      bool         // one handler's use of a shared transaction; see [Lend]
-	nested    atomic.Int32 // number of open savepoints
-	done      atomic.Bool  // ended; contexts that outlive it can no longer use it
+	whole     *tx                             // set if this is one handler's use of a shared transaction; see [Lend]
+	lostAt    string                          // the call site of Do, if it had lost the context of an enclosing unit of work
+	turns     atomic.Pointer[ambient.Session] // see session
+	nested    atomic.Int32                    // number of open savepoints
+	done      atomic.Bool                     // ended; contexts that outlive it can no longer use it
 
 	mu      sync.Mutex
 	hooks   []func(committed bool)
@@ -43,9 +46,13 @@ type contextKey = txmark.Carried
 // carried is a linked list of the transactions in a context, innermost first. A transaction can
 // appear twice: nesting Do calls for databases A, B and A again lists A's transaction twice.
 type carried struct {
-	tx    *tx
-	outer *carried
+	tx        *tx
+	outer     *carried
+	savepoint *ambient.Savepoint // of the nested Do or Join, if tx has a session
 }
+
+// HasOpen implements [ambient.Carrier].
+func (c *carried) HasOpen() bool { return c != nil && !c.tx.done.Load() }
 
 func carriedBy(ctx context.Context) *carried {
 	c, _ := ctx.Value(contextKey{}).(*carried)
@@ -58,7 +65,7 @@ func carry(ctx context.Context, t *tx) context.Context {
 	if outer != nil && outer.tx == t {
 		return ctx
 	}
-	return context.WithValue(ctx, contextKey{}, &carried{t, outer})
+	return context.WithValue(ctx, contextKey{}, &carried{tx: t, outer: outer})
 }
 
 func innermost(ctx context.Context) *tx {
@@ -82,27 +89,36 @@ func (w *UnitOfWork) find(ctx context.Context) *tx {
 // Conn qualifies the library's table names with the schemas recorded by [UnitOfWork.KeepTables]. On
 // MySQL, it runs statements that consist of several SQL steps; see [dialect.Dialect.Stepwise].
 func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
-	conn, err := w.Conn(ctx)
+	t, err := w.open(ctx)
 	if err != nil {
 		return nil, err
 	}
+	conn := t.conn
 	if w.steps != nil {
-		return stepped{conn, w.steps, w.find(ctx)}, nil
+		conn = stepped{conn, w.steps, t}
+	} else if t.stores != nil {
+		conn = t.stores
 	}
-	if t := w.find(ctx); t.stores != nil {
-		return t.stores, nil
-	}
-	return conn, nil
+	return t.inTurn(conn, ambient.Write), nil
 }
 
 // Conn returns the transaction of this unit of work that ctx carries. It returns [ErrNoTransaction]
 // if there is none, even if ctx carries a transaction of another unit of work.
 func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
+	t, err := w.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return t.inTurn(t.conn, ambient.Write), nil
+}
+
+// open is like find, but returns an error unless the transaction is open.
+func (w *UnitOfWork) open(ctx context.Context) (*tx, error) {
 	if t := w.find(ctx); t != nil {
 		if t.done.Load() {
 			return nil, errKept
 		}
-		return t.conn, nil
+		return t, nil
 	}
 	if innermost(ctx) != nil {
 		return nil, fmt.Errorf("%w for this database: the transaction in the context belongs to another unit of work", ErrNoTransaction)
@@ -114,11 +130,14 @@ func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 // not join the transaction, such as handling a message that an in-process broker delivers with its
 // publisher's context.
 //
+// The result also marks a separate write as deliberate, even if ctx carries no transaction. [Ambient]
+// then runs it on the pool, and no lost context is reported.
+//
 // A goroutine that outlives a handler cannot use its transaction, and most transports cancel the
 // message's context after the ack. Before starting such a goroutine, create its context with
 // context.WithoutCancel(uow.Detach(msg.Context())).
 func Detach(ctx context.Context) context.Context {
-	if innermost(ctx) == nil {
+	if c, marked := ctx.Value(contextKey{}).(*carried); marked && c == nil {
 		return ctx
 	}
 	return context.WithValue(ctx, contextKey{}, (*carried)(nil))
@@ -142,11 +161,12 @@ func Tx[T any](ctx context.Context) (T, error) {
 	if t == nil {
 		return zero, errNone
 	}
-	if t.part && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
+	if t.whole != nil && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
 		return zero, errKept
 	}
 	if d, ok := t.conn.(*deferredConn); ok {
-		if err := d.open(); err != nil {
+		var err error
+		if t.session().Exclusive(func() { err = d.open() }); err != nil {
 			return zero, err
 		}
 	}

@@ -26,6 +26,9 @@ const endTimeout = 5 * time.Second
 //
 // If fn returns an error or ctx is canceled, Do rolls back fn's writes and returns the cause. If fn
 // panics or calls runtime.Goexit, Do rolls back and lets the panic or Goexit continue.
+//
+// If a handler calls Do without its own context, the new transaction is not rolled back with the handler's.
+// The router logs that once per call site, as the event context_lost. If it is deliberate, pass [Detach](ctx).
 func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error, opts ...Option) error {
 	if err := w.Validate(); err != nil {
 		return err
@@ -44,6 +47,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 			return fn(ctx)
 		}))
 	}
+	o.lostAt = w.lostContext(ctx)
 	err := w.try(ctx, fn, o)
 	for try := 0; try < o.retries && w.Class(err) == dialect.Retryable && backOff(ctx, try); try++ {
 		err = w.try(ctx, fn, o)
@@ -94,6 +98,9 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		t.stores = located{conn, at, w.tables}
 	}
 	defer t.done.Store(true)
+	if w.hasAmbient() {
+		t.startSession()
+	}
 	if slot, ok := ctx.(*connpool.Request); ok {
 		t.request = slot
 		slot.Spare = -1 // the transaction already has its connection, so only watch it for a stall
@@ -104,7 +111,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	entered, cause := false, error(nil)
 	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
 		entered = true
-		cause = fn(ctx)
+		cause = t.call(ctx, fn)
 		return cause
 	})
 	switch {
@@ -128,7 +135,10 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	if o.isolation != nil {
 		level = *o.isolation
 	}
-	t, plain := &tx{work: w, level: level}, ctx
+	t, plain := &tx{work: w, level: level, lostAt: o.lostAt}, ctx
+	if w.hasAmbient() {
+		t.startSession()
+	}
 	if slot, ok := ctx.(*connpool.Request); ok {
 		if err := w.gate.Acquire(slot); err != nil {
 			return err
@@ -145,13 +155,15 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	returned := false
 	defer func() {
 		if !returned {
+			_ = t.session().Check(true)
 			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
 		}
 	}()
-	err = fn(carry(ctx, t))
+	err = t.call(carry(ctx, t), fn)
 	returned = true
 
-	for _, fault := range []error{t.broken, t.half, ctx.Err()} {
+	misuse := t.session().Check(true) // waits for the running statement, which can change the other faults
+	for _, fault := range []error{t.broken, t.half, ctx.Err(), misuse} {
 		if err == nil {
 			err = fault
 		}
@@ -162,9 +174,9 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	return t.commit(ctx)
 }
 
-// notBegun wraps a failure to begin a transaction in an OpError, unless it is the error of ctx.
+// notBegun wraps a failure to begin a transaction in an OpError, unless ctx is the cause.
 func (w *UnitOfWork) notBegun(ctx context.Context, err error) error {
-	if errors.Is(err, ctx.Err()) {
+	if errors.Is(err, ctx.Err()) || errors.Is(err, ErrLostContext) {
 		return err
 	}
 	return &OpError{Op: "begin", Err: err, Work: w}

@@ -6,6 +6,7 @@ import (
 	"regexp"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
 // Errors returned when a context carries no suitable transaction.
@@ -19,13 +20,16 @@ var (
 	// ErrJoined is returned by [AfterCommit] in a transaction entered with [UnitOfWork.Join]. The
 	// transaction's owner commits it, so the library cannot tell when the commit happens.
 	ErrJoined = errors.New("uow: cannot register an after-commit callback in a joined transaction, because its owner commits it")
+	// ErrLostContext is returned by [Ambient], and by its counterparts in package pgxuow, for a call that
+	// would silently commit outside the transaction of its handler or Do callback.
+	ErrLostContext = ambient.ErrLostContext
 )
 
 // Errors related to the end of a transaction.
 var (
 	// ErrEnded is returned when code inside a unit of work commits or rolls back the transaction
 	// directly. It is also returned when a context is used after its transaction has ended.
-	ErrEnded = errors.New("uow: the transaction has already ended")
+	ErrEnded = ambient.ErrEnded
 	// ErrOutcomeUnknown is returned when the connection is lost during COMMIT. The transaction may
 	// or may not have committed.
 	ErrOutcomeUnknown = errors.New("uow: the connection was lost during commit, so the outcome is unknown")

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
 // checkIsolation reports a nested Do that asks for a stricter level than its transaction has. It
@@ -44,7 +46,7 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 	case w.dialect.Stepwise():
 		return cmp.Or(t.level, sql.LevelReadCommitted), nil
 	}
-	rows, err := t.conn.Query(ctx, t.work.isolationQuery)
+	rows, err := t.inTurn(t.conn, ambient.Read).Query(ctx, t.work.isolationQuery)
 	if err != nil {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package uow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -27,8 +28,8 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	if whole == nil {
 		return Attach(ctx, from), &Loan{}
 	}
-	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, part: true}
-	return context.WithValue(ctx, contextKey{}, &carried{part, carriedBy(from).outer}), &Loan{part: part}
+	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: cmp.Or(whole.whole, whole)}
+	return context.WithValue(ctx, contextKey{}, &carried{tx: part, outer: carriedBy(from).outer}), &Loan{part: part}
 }
 
 // End revokes the transaction from the context that [Lend] returned. If End returns an error, the
@@ -38,6 +39,7 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 //     writes.
 //   - A rollback to a savepoint failed.
 //   - A store operation that consists of several SQL statements was only partly applied.
+//   - The handler's use of [Ambient] has failed the transaction.
 func (l *Loan) End() error {
 	if l.part == nil {
 		return nil
@@ -46,10 +48,8 @@ func (l *Loan) End() error {
 	if l.part.nested.Load() > 0 { // Do increments nested before it reads done, so one side sees the other
 		return errLeftBehind
 	}
-	if l.part.broken == nil {
-		return l.part.half
-	}
-	return l.part.broken
+	fault := l.part.session().Check(false)
+	return cmp.Or(l.part.broken, l.part.half, fault)
 }
 
 // Settle runs the callbacks that were registered on the lent context with [AfterCommit] or

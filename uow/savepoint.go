@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
-)
 
-var savepoints atomic.Int64
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+)
 
 // savepoint calls fn between SAVEPOINT and RELEASE. If fn fails, it rolls back to the savepoint.
 // That undoes fn's writes and leaves the transaction usable, even after a failed statement on
@@ -16,65 +15,112 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	t.nested.Add(1)
+	outermost := t.nested.Add(1) == 1 && t.joined
 	defer t.nested.Add(-1)
 	if t.done.Load() {
 		return errKept
 	}
-	// Use a process-wide counter, because a transaction passed to Join may already contain
-	// savepoints of this package. If two had the same name, a rollback to the outer one would stop
-	// at the inner one.
-	name := fmt.Sprintf("uow_%d", savepoints.Add(1))
-	if _, err := t.conn.Exec(ctx, "SAVEPOINT "+name); err != nil {
+	inner, sp, err := t.beginSavepoint(ctx, outermost)
+	if err != nil {
 		return fmt.Errorf("uow: savepoint: %w", err)
 	}
-	mark, half := t.mark(), t.half
 
 	returned := false
 	defer func() {
-		if !returned && t.restore(ctx, name, mark) == nil {
-			t.half = half
+		if !returned {
+			_ = sp.restore(ctx)
 		}
 	}()
-	err = fn(carry(ctx, t))
+	err = fn(inner)
 	returned = true
 
-	if err == nil && t.half != half { //nolint:errorlint // detects a partial statement inside fn
-		err = t.half
+	if err == nil && t.partial() != sp.half { //nolint:errorlint // detects a partial statement inside fn
+		err = t.partial()
 	}
 	if err == nil {
 		err = ctx.Err()
 	}
 	if err == nil {
-		if _, err = t.conn.Exec(ctx, "RELEASE SAVEPOINT "+name); err == nil {
+		if err = sp.release(ctx); err == nil {
 			return nil
 		}
 		err = fmt.Errorf("uow: release savepoint: %w", err)
 	}
-	if lost := t.restore(ctx, name, mark); lost != nil {
+	if lost := sp.restore(ctx); lost != nil {
 		return errors.Join(err, lost)
 	}
-	t.half = half
+	return err
+}
+
+// savepoint is the savepoint of a nested Do or a Join.
+type savepoint struct {
+	t    *tx
+	half error // t.half at its start
+
+	inSession *ambient.Savepoint // if set, it sends the statements and drops the callbacks
+	name      string
+	mark      int
+}
+
+// beginSavepoint also returns the context for the savepoint's callback.
+func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Context, savepoint, error) {
+	sp := savepoint{t: t, half: t.partial()}
+	if t.session() == nil {
+		sp.name, sp.mark = ambient.SavepointName(), t.mark()
+		_, err := t.conn.Exec(ctx, "SAVEPOINT "+sp.name)
+		return carry(ctx, t), sp, err
+	}
+	scope, err := t.scope(ctx).Begin(ctx, ambient.SavepointOptions{Callback: true, Outermost: outermost})
+	sp.inSession = scope.Savepoint
+	return context.WithValue(ctx, contextKey{}, &carried{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}), sp, err
+}
+
+func (sp savepoint) release(ctx context.Context) error {
+	if sp.inSession != nil {
+		return sp.inSession.Release(ctx)
+	}
+	_, err := sp.t.conn.Exec(ctx, "RELEASE SAVEPOINT "+sp.name)
 	return err
 }
 
 // restore rolls back to the savepoint, even if ctx is canceled.
-func (t *tx) restore(ctx context.Context, name string, mark int) error {
+func (sp savepoint) restore(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
-	defer t.end(mark, false)
-	_, err := t.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT "+name)
-	if err == nil {
-		_, err = t.conn.Exec(ctx, "RELEASE SAVEPOINT "+name) // otherwise rolled-back savepoints accumulate
+	t := sp.t
+	switch err := sp.rollBack(ctx); {
+	case errors.Is(err, ambient.ErrForeignWrite): // the rollback itself has succeeded
+		return err
+	case err != nil:
+		err = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
+		t.session().Exclusive(func() {
+			t.broken = err
+			if t.joined {
+				// The savepoint's writes could not be undone, so roll back the whole transaction before
+				// its owner can commit them.
+				_ = t.conn.Rollback(ctx)
+			}
+		})
+		return err
 	}
-	if err != nil {
-		t.broken = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
-		if t.joined {
-			// The savepoint's writes could not be undone, so roll back the whole transaction before
-			// its owner can commit them.
-			_ = t.conn.Rollback(ctx)
-		}
-		return t.broken
-	}
+	t.session().Exclusive(func() { t.half = sp.half })
 	return nil
+}
+
+func (sp savepoint) rollBack(ctx context.Context) error {
+	if sp.inSession != nil {
+		return sp.inSession.Rollback(ctx)
+	}
+	defer sp.t.end(sp.mark, false)
+	_, err := sp.t.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
+	if err == nil {
+		err = sp.release(ctx) // otherwise rolled-back savepoints accumulate
+	}
+	return err
+}
+
+// partial returns t.half, which a store in another goroutine may set during its turn.
+func (t *tx) partial() (err error) {
+	t.session().Exclusive(func() { err = t.half })
+	return err
 }

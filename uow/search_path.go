@@ -14,6 +14,7 @@ import (
 	"github.com/jmoiron/sqlx"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
@@ -111,7 +112,7 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	if t == nil || w.tables.query == "" || t.stores != nil && path != "" {
 		return nil
 	}
-	at, err := w.tables.by(ctx, t.conn, path)
+	at, err := w.tables.by(ctx, t.inTurn(t.conn, ambient.Read), path)
 	if at == nil || err != nil {
 		return err
 	}

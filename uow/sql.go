@@ -10,6 +10,7 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
@@ -125,6 +126,9 @@ func (b stdBeginner) Monitor() *halfopen.Monitor {
 func (b stdBeginner) Validate() error {
 	if b.db == nil {
 		return fmt.Errorf("uow: the database is nil; pass an open %s", b.name)
+	}
+	if ambient.Is(b.db) {
+		return errors.New("uow: the database comes from uow.Ambient; create the unit of work on the pool itself")
 	}
 	return nil
 }

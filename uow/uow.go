@@ -160,6 +160,7 @@ type options struct {
 	retries   int
 	isolation *sql.IsolationLevel
 	readOnly  bool
+	lostAt    string // see tx
 }
 
 // Retry makes Do retry its function up to n times after a [dialect.Retryable] error, such as a

@@ -18,7 +18,10 @@ import (
 type Gate struct {
 	// Lost counts the connections of abandoned calls. They do not count toward the size of the pool.
 	Lost atomic.Int32
+	// Ambient is set once the application has created an ambient database on the pool.
+	Ambient atomic.Bool
 
+	sites sync.Map // see FirstAt
 	stats func() Stats
 
 	mu     sync.Mutex

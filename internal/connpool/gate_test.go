@@ -34,6 +34,8 @@ func (p *fakePool) gate() *Gate {
 	})
 }
 
+func (*fakePool) ReportLostContext(string) {}
+
 func (*fakePool) ReportWeakIsolation(string, sql.IsolationLevel, sql.IsolationLevel) error {
 	return nil
 }

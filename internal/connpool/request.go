@@ -44,6 +44,8 @@ type Reporter interface {
 	// ReportWeakIsolation is called before a nested Do that gets a weaker level than it asked for.
 	// An error fails that Do.
 	ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error
+	// ReportLostContext is called once for each call site that has replaced its handler's context.
+	ReportLostContext(site string)
 }
 
 type requestKey struct{}

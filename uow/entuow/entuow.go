@@ -108,7 +108,7 @@ func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
 	}
 	conn, err := d.work.Conn(ctx)
 	if errors.Is(err, uow.ErrNoTransaction) {
-		if uow.Detach(ctx) != ctx { // writes on ent's pool would not roll back with the other transaction
+		if _, other := uow.Tx[any](ctx); !errors.Is(other, uow.ErrNoTransaction) { // writes on ent's pool would not roll back with the other transaction
 			return nil, fmt.Errorf("entuow: %w; pass that unit of work to Driver, or call ent with uow.Detach(ctx) to run outside the transaction", err)
 		}
 		return nil, nil

@@ -59,7 +59,7 @@ func (b beginner) Validate() error {
 // reset when only the caller's transaction was read-only. Connections in use are closed when they
 // are released.
 func (b beginner) Renew(ctx context.Context) {
-	writes := false
+	ctx, writes := uow.Detach(ctx), false
 	query := `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
 	if err := b.pool.QueryRow(ctx, query, pgx.QueryExecModeSimpleProtocol).Scan(&writes); err != nil || !writes {
 		b.pool.Reset()
@@ -90,7 +90,7 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 
 // Look runs a query on the pool. It takes one round trip in pgx's pooler-safe exec modes.
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	conn, err := b.acquire(ctx)
+	conn, err := b.acquire(uow.Detach(ctx)) // see Guard
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +137,9 @@ func options(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 func refused(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
 		return ended
+	}
+	if errors.Is(err, uow.ErrLostContext) { // from Guard
+		return err
 	}
 	return lost(explain(err))
 }

@@ -1,0 +1,239 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/jmoiron/sqlx"
+)
+
+// Open returns a database whose connections are virtual. They pass each call to the transaction that
+// router finds, or to pool, so a call in a transaction needs no connection of the pool.
+func Open(pool *sql.DB, router Router) *sql.DB {
+	db := sql.OpenDB(&connector{pool: pool, router: router})
+	db.SetMaxIdleConns(math.MaxInt) // an idle virtual connection holds no real one
+	return db
+}
+
+// Invalid returns a database whose calls fail with err.
+func Invalid(err error) *sql.DB { return sql.OpenDB(&connector{fault: err}) }
+
+// Is reports whether db comes from [Open] or [Invalid].
+func Is(db *sql.DB) bool {
+	_, ok := db.Driver().(*connector)
+	return ok
+}
+
+// connector is also the database's driver, so that a tracing library can wrap it.
+type connector struct {
+	pool     *sql.DB
+	router   Router
+	fault    error
+	prepared poolStatements
+}
+
+func (c *connector) Connect(context.Context) (driver.Conn, error) { return c.Open("") }
+func (c *connector) Driver() driver.Driver                        { return c }
+
+func (c *connector) Open(string) (driver.Conn, error) {
+	if c.fault != nil {
+		return nil, c.fault
+	}
+	return &conn{db: c}, nil
+}
+
+// querier is a *sql.Conn or a *sql.Tx.
+type querier interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
+}
+
+// conn is a virtual connection. database/sql does not use it concurrently.
+//
+// Outside a unit of work, it keeps a real connection from its first statement until it returns to its
+// own pool. A *sql.Conn therefore stays on one session, as advisory locks require.
+type conn struct {
+	db        *connector
+	pinned    *sql.Conn
+	tx        *sql.Tx // set while a transaction is open outside a unit of work
+	savepoint Scope   // set while a transaction is open inside a unit of work
+	bound     []*stmt // the statements whose field own is set
+}
+
+// route returns the scope of a call. The statements of an open transaction ignore their context.
+func (c *conn) route(ctx context.Context) (Scope, error) {
+	if c.inTransaction() {
+		return c.savepoint, nil
+	}
+	return c.db.router.Route(ctx)
+}
+
+func (c *conn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
+
+// run calls fn with the transaction of scope, or with the real connection.
+func (c *conn) run(ctx context.Context, scope Scope, kind Kind, fn func(querier) (Reader, error)) error {
+	switch {
+	case scope.Session != nil:
+		return scope.Run(ctx, kind, func(native any) (Reader, error) {
+			switch tx := native.(type) {
+			case *sql.Tx:
+				return fn(tx)
+			case *sqlx.Tx:
+				return fn(tx.Tx)
+			}
+			return nil, fmt.Errorf("uow: Ambient cannot use a transaction of type %T", native)
+		})
+	case c.tx != nil:
+		_, err := fn(c.tx)
+		return err
+	}
+	return c.onPool(ctx, func() error {
+		_, err := fn(c.pinned)
+		return err
+	})
+}
+
+// onPool calls fn when c has a real connection.
+func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
+	if c.pinned == nil {
+		if c.pinned, err = c.db.pool.Conn(ctx); err != nil {
+			return err
+		}
+	}
+	if err = fn(); errors.Is(err, driver.ErrBadConn) {
+		// database/sql retries, but its new connection is only virtual. After a restart of the server,
+		// the ping puts a working connection in front of the pool's stale ones.
+		c.release()
+		_ = c.db.pool.PingContext(ctx)
+	}
+	return err
+}
+
+func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Result, err error) {
+	scope, err := c.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = c.run(ctx, scope, KindOf(query, false), func(q querier) (_ Reader, err error) {
+		result, err = q.ExecContext(ctx, query, arguments(args)...)
+		return nil, err
+	})
+	return result, err
+}
+
+func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Rows, err error) {
+	scope, err := c.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = c.run(ctx, scope, KindOf(query, true), func(q querier) (Reader, error) {
+		source, err := q.QueryContext(ctx, query, arguments(args)...) //nolint:rowserrcheck,sqlclosecheck // rows does both
+		if err != nil {
+			return nil, err
+		}
+		r := newRows(source)
+		result = r
+		return r, nil
+	})
+	return result, err
+}
+
+// CheckNamedValue accepts every argument, because the real driver converts it.
+func (*conn) CheckNamedValue(*driver.NamedValue) error { return nil }
+
+func arguments(named []driver.NamedValue) []any {
+	args := make([]any, len(named))
+	for i, arg := range named {
+		if args[i] = arg.Value; arg.Name != "" {
+			args[i] = sql.Named(arg.Name, arg.Value)
+		}
+	}
+	return args
+}
+
+// Ping writes nothing, so it is never refused.
+func (c *conn) Ping(ctx context.Context) error {
+	if scope, _ := c.db.router.Find(ctx); scope.Session != nil {
+		return scope.Use(ctx, Read, func() (Reader, error) { return nil, scope.Tx.Exec(ctx, "SELECT 1") })
+	}
+	return c.onPool(ctx, func() error { return c.pinned.PingContext(ctx) })
+}
+
+func (c *conn) Begin() (driver.Tx, error) { return c.BeginTx(context.Background(), driver.TxOptions{}) }
+
+func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+	scope, err := c.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	level := sql.IsolationLevel(opts.Isolation)
+	if scope.Session == nil {
+		err = c.onPool(ctx, func() (err error) {
+			c.tx, err = c.pinned.BeginTx(ctx, &sql.TxOptions{Isolation: level, ReadOnly: opts.ReadOnly})
+			return err
+		})
+	} else if err = scope.Tx.CheckIsolation(ctx, level); err == nil {
+		c.savepoint, err = scope.Begin(ctx, SavepointOptions{Until: ctx})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return transaction{c}, nil
+}
+
+// transaction ends the transaction that is open on a conn.
+type transaction struct{ c *conn }
+
+func (t transaction) end() (*sql.Tx, *Savepoint) {
+	t.c.unbind()
+	tx, sp := t.c.tx, t.c.savepoint.Savepoint
+	t.c.tx, t.c.savepoint = nil, Scope{}
+	return tx, sp
+}
+
+func (t transaction) Commit() error {
+	tx, sp := t.end()
+	if tx != nil {
+		return tx.Commit()
+	}
+	// database/sql has checked the context. A cancellation during the release would close the connection.
+	err := sp.Release(context.WithoutCancel(sp.Until))
+	if err != nil {
+		_ = sp.Rollback(sp.Until) // an error is the session's fault
+	}
+	return err
+}
+
+func (t transaction) Rollback() error {
+	tx, sp := t.end()
+	if tx != nil {
+		return tx.Rollback()
+	}
+	return sp.Rollback(sp.Until)
+}
+
+// IsValid is the only call that database/sql makes when the connection returns to its pool.
+func (c *conn) IsValid() bool {
+	c.release()
+	return true
+}
+
+func (*conn) ResetSession(context.Context) error { return nil }
+
+func (c *conn) Close() error {
+	c.release()
+	return nil
+}
+
+func (c *conn) release() {
+	c.unbind()
+	if c.pinned != nil {
+		_ = c.pinned.Close() // fails only if the connection was discarded
+		c.pinned = nil
+	}
+}

@@ -1,0 +1,161 @@
+package ambient
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"io"
+	"reflect"
+	"sync"
+)
+
+// rows streams the result of the real driver. If another statement needs the connection, it reads the
+// remaining rows into memory.
+type rows struct {
+	mu      sync.Mutex
+	source  *sql.Rows   // nil when it has been read or closed
+	sets    []resultSet // the first is the current set, and source is at the last
+	err     error       // follows the last set
+	targets []any       // the arguments of source.Scan
+	first   [1]resultSet
+}
+
+type resultSet struct {
+	names    []string
+	types    []*sql.ColumnType // read on demand
+	buffered [][]driver.Value
+}
+
+func newRows(source *sql.Rows) *rows {
+	r := &rows{source: source}
+	r.sets = r.first[:0]
+	r.addSet()
+	return r
+}
+
+func (r *rows) addSet() {
+	names, _ := r.source.Columns() // fails only after a cancellation, which Next reports
+	r.sets = append(r.sets, resultSet{names: names})
+}
+
+// streaming reports whether source is at the current set.
+func (r *rows) streaming() bool { return r.source != nil && len(r.sets) == 1 }
+
+// read scans the next row of source into dest. At the end of a set, it moves on and returns false.
+func (r *rows) read(dest []driver.Value) bool {
+	if r.source.Next() {
+		if len(r.targets) != len(dest) {
+			r.targets = make([]any, len(dest))
+		}
+		for i := range dest {
+			r.targets[i] = (*any)(&dest[i])
+		}
+		if r.err = r.source.Scan(r.targets...); r.err == nil {
+			return true
+		}
+	} else if r.source.Err() == nil && r.source.NextResultSet() {
+		r.addSet()
+		return false
+	}
+	r.err = cmp.Or(r.err, r.source.Err(), r.source.Close())
+	r.source = nil
+	return false
+}
+
+// Yield implements [Reader].
+func (r *rows) Yield(context.Context) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for r.source != nil {
+		last := len(r.sets) - 1
+		if r.sets[last].types == nil {
+			r.sets[last].types, _ = r.source.ColumnTypes()
+		}
+		if row := make([]driver.Value, len(r.sets[last].names)); r.read(row) {
+			r.sets[last].buffered = append(r.sets[last].buffered, row)
+		}
+	}
+	return nil
+}
+
+func (r *rows) Next(dest []driver.Value) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if set := &r.sets[0]; len(set.buffered) > 0 {
+		copy(dest, set.buffered[0])
+		set.buffered[0], set.buffered = nil, set.buffered[1:]
+		return nil
+	}
+	if r.streaming() && r.read(dest) {
+		return nil
+	}
+	return r.end()
+}
+
+// end returns the error for the end of the current set.
+func (r *rows) end() error {
+	if err := r.err; err != nil && len(r.sets) == 1 {
+		r.err = nil // Close must not repeat it
+		return err
+	}
+	return io.EOF
+}
+
+func (r *rows) HasNextResultSet() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.sets) > 1
+}
+
+func (r *rows) NextResultSet() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for skipped := make([]driver.Value, len(r.sets[0].names)); r.streaming(); {
+		r.read(skipped)
+	}
+	if len(r.sets) == 1 {
+		return r.end()
+	}
+	r.sets = r.sets[1:]
+	return nil
+}
+
+func (r *rows) Close() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	source := r.source
+	if r.source = nil; source != nil {
+		return source.Close()
+	}
+	return r.err
+}
+
+func (r *rows) Columns() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.sets[0].names
+}
+
+// column returns the type of a column, or an empty type if the query has been canceled.
+func (r *rows) column(i int) *sql.ColumnType {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	set := &r.sets[0]
+	if set.types == nil && r.streaming() {
+		set.types, _ = r.source.ColumnTypes()
+	}
+	if i >= len(set.types) {
+		return new(sql.ColumnType)
+	}
+	return set.types[i]
+}
+
+func (r *rows) ColumnTypeDatabaseTypeName(i int) string { return r.column(i).DatabaseTypeName() }
+func (r *rows) ColumnTypeLength(i int) (int64, bool)    { return r.column(i).Length() }
+func (r *rows) ColumnTypeNullable(i int) (bool, bool)   { return r.column(i).Nullable() }
+func (r *rows) ColumnTypeScanType(i int) reflect.Type   { return r.column(i).ScanType() }
+
+func (r *rows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bool) {
+	return r.column(i).DecimalSize()
+}

@@ -1,0 +1,213 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// stmt is a prepared statement of a virtual connection. The real statement depends on where each call runs:
+//
+//   - On the pool, it is the pool's statement, which all virtual connections share.
+//   - In a unit of work, it belongs to the session.
+//   - On a pinned connection or in its transaction, it belongs to this stmt.
+type stmt struct {
+	conn   *conn
+	shared *poolStatement
+	own    *sql.Stmt
+}
+
+func (c *conn) Prepare(query string) (driver.Stmt, error) {
+	return c.PrepareContext(context.Background(), query)
+}
+
+// PrepareContext writes nothing, so it is never refused. If ctx is unsuitable, the statement is prepared
+// at its first call.
+func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
+	s := &stmt{conn: c, shared: c.db.prepared.acquire(query)}
+	scope, refusal := c.savepoint, error(nil)
+	if !c.inTransaction() {
+		scope, refusal = c.db.router.Find(ctx)
+	}
+	if refusal != nil {
+		return s, nil
+	}
+	err := s.run(ctx, scope, Read, func(*sql.Stmt) (Reader, error) { return nil, nil })
+	if err == nil && scope.Session == nil {
+		err = c.onPool(ctx, func() error { return nil }) // this may be the first call on a *sql.Conn
+	}
+	if err != nil {
+		_ = s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// run calls fn with the real statement.
+func (s *stmt) run(ctx context.Context, scope Scope, kind Kind, fn func(*sql.Stmt) (Reader, error)) error {
+	c, query := s.conn, s.shared.query
+	if scope.Session == nil && c.pinned == nil {
+		prepared, err := s.shared.get(ctx, c.db.pool)
+		if err == nil {
+			_, err = fn(prepared)
+		}
+		return err
+	}
+	return c.run(ctx, scope, kind, func(q querier) (_ Reader, err error) {
+		// A COPY statement of lib/pq holds the rows of one transfer, so it cannot be reused.
+		if scope.Session == nil || c.inTransaction() && strings.EqualFold(keyword(query), "COPY") {
+			if s.own == nil {
+				if s.own, err = s.prepare(ctx, q, scope); err != nil {
+					return nil, err
+				}
+				c.bound = append(c.bound, s)
+			}
+			return fn(s.own)
+		}
+		session := scope.Session
+		prepared := session.statements[query]
+		if prepared == nil {
+			if prepared, err = s.prepare(ctx, q, scope); err != nil {
+				return nil, err
+			}
+			if session.statements == nil {
+				session.statements = map[string]*sql.Stmt{}
+			}
+			session.statements[query] = prepared
+		}
+		reader, err := fn(prepared)
+		if err != nil {
+			delete(session.statements, query) // StmtContext repeats its error at every call
+		}
+		return reader, err
+	})
+}
+
+// prepare reuses the pool's statement if it can. It never creates one, which would take a second connection.
+func (s *stmt) prepare(ctx context.Context, q querier, scope Scope) (*sql.Stmt, error) {
+	tx, ok := q.(*sql.Tx)
+	if shared := s.shared.stmt.Load(); ok && shared != nil && (scope.Tx == nil || !scope.Tx.Joined()) {
+		return tx.StmtContext(ctx, shared), nil
+	}
+	return q.PrepareContext(ctx, s.shared.query)
+}
+
+func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (result driver.Result, err error) {
+	scope, err := s.conn.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = s.run(ctx, scope, KindOf(s.shared.query, false), func(prepared *sql.Stmt) (_ Reader, err error) {
+		result, err = prepared.ExecContext(ctx, arguments(args)...)
+		return nil, err
+	})
+	return result, err
+}
+
+func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (result driver.Rows, err error) {
+	scope, err := s.conn.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = s.run(ctx, scope, KindOf(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
+		source, err := prepared.QueryContext(ctx, arguments(args)...) //nolint:rowserrcheck,sqlclosecheck // rows does both
+		if err != nil {
+			return nil, err
+		}
+		r := newRows(source)
+		result = r
+		return r, nil
+	})
+	return result, err
+}
+
+// database/sql calls only the methods that take a context.
+func (*stmt) Exec([]driver.Value) (driver.Result, error) { return nil, errors.ErrUnsupported }
+func (*stmt) Query([]driver.Value) (driver.Rows, error)  { return nil, errors.ErrUnsupported }
+
+// NumInput leaves the check to the real statement.
+func (*stmt) NumInput() int { return -1 }
+
+func (s *stmt) Close() error {
+	defer s.conn.db.prepared.release(s.shared)
+	s.conn.bound = slices.DeleteFunc(s.conn.bound, func(other *stmt) bool { return other == s })
+	return s.closeOwn()
+}
+
+func (s *stmt) closeOwn() error {
+	own, scope := s.own, s.conn.savepoint
+	if s.own = nil; own == nil {
+		return nil
+	}
+	if scope.Session == nil {
+		return own.Close()
+	}
+	return scope.Use(context.Background(), Read, func() (Reader, error) { return nil, own.Close() })
+}
+
+// unbind closes the statements that belong to the real connection or to the transaction.
+func (c *conn) unbind() {
+	for _, s := range c.bound {
+		_ = s.closeOwn() // the next use of the connection reports a failure
+	}
+	c.bound = nil
+}
+
+// poolStatements has one statement of the pool for each query. A statement for each virtual connection
+// would be prepared on every real connection, and could exceed the server's limit.
+type poolStatements struct {
+	mu  sync.Mutex
+	all map[string]*poolStatement
+}
+
+type poolStatement struct {
+	query string
+	users int                      // guarded by poolStatements.mu
+	stmt  atomic.Pointer[sql.Stmt] // nil until the first use on the pool
+}
+
+func (p *poolStatements) acquire(query string) *poolStatement {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := p.all[query]
+	if s == nil {
+		if s = (&poolStatement{query: query}); p.all == nil {
+			p.all = map[string]*poolStatement{}
+		}
+		p.all[query] = s
+	}
+	s.users++
+	return s
+}
+
+func (p *poolStatements) release(s *poolStatement) {
+	p.mu.Lock()
+	s.users--
+	last := s.users == 0
+	if last {
+		delete(p.all, s.query)
+	}
+	p.mu.Unlock()
+	if prepared := s.stmt.Load(); last && prepared != nil {
+		_ = prepared.Close() // never fails for a statement of a pool
+	}
+}
+
+func (s *poolStatement) get(ctx context.Context, pool *sql.DB) (*sql.Stmt, error) {
+	if prepared := s.stmt.Load(); prepared != nil {
+		return prepared, nil
+	}
+	prepared, err := pool.PrepareContext(ctx, s.query) //nolint:sqlclosecheck // release closes it
+	if err != nil {
+		return nil, err
+	}
+	if !s.stmt.CompareAndSwap(nil, prepared) {
+		_ = prepared.Close()
+	}
+	return s.stmt.Load(), nil
+}

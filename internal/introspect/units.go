@@ -1,0 +1,85 @@
+package introspect
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+)
+
+// This file finds the callback of a unit of work on the call stack. The stack is the only evidence of
+// that callback if its context was not passed on.
+
+// CallInUnit calls fn in a frame that [Enclosing] recognizes as a unit of work.
+//
+//go:noinline
+func CallInUnit(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
+
+// CallInHandler is [CallInUnit] for the transaction of a handler.
+//
+//go:noinline
+func CallInHandler(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
+
+// The return addresses of the two calls. Comparing addresses avoids a symbol lookup for each frame.
+var unitFrame, handlerFrame = frameOf(CallInUnit), frameOf(CallInHandler)
+
+func frameOf(call func(context.Context, func(context.Context) error) error) uintptr {
+	var frame [1]uintptr
+	_ = call(context.Background(), func(context.Context) error {
+		runtime.Callers(2, frame[:])
+		return nil
+	})
+	return frame[0]
+}
+
+// Enclosing reports whether this goroutine is running the callback of a unit of work, and whether one
+// of those units belongs to a handler.
+func Enclosing() (unit, handler bool) {
+	var buffer [128]uintptr
+	for skip, n := 2, len(buffer); n == len(buffer); skip += n {
+		n = runtime.Callers(skip, buffer[:])
+		if slices.Contains(buffer[:n], handlerFrame) {
+			return true, true
+		}
+		unit = unit || slices.Contains(buffer[:n], unitFrame)
+	}
+	return unit, false
+}
+
+// libraries lists the prefixes of the functions that [CallSite] omits.
+var libraries = []string{
+	"runtime.", "reflect.", "sync.", "database/sql.",
+	"entgo.io/", "gorm.io/", "github.com/jackc/", "github.com/jmoiron/sqlx", "github.com/uptrace/",
+	"github.com/XSAM/otelsql", "github.com/ThreeDotsLabs/watermill",
+}
+
+// CallSite returns the file and line of the application's calls, innermost first, up to the enclosing
+// unit of work. Any of them may be the call that replaced the context.
+func CallSite() string {
+	const most = 8
+	callers := make([]uintptr, 256)
+	callers = callers[:runtime.Callers(2, callers)]
+	if end := slices.IndexFunc(callers, func(pc uintptr) bool { return pc == unitFrame || pc == handlerFrame }); end >= 0 {
+		callers = callers[:end]
+	}
+	var sites []string
+	frames := runtime.CallersFrames(callers)
+	for more := true; more && len(sites) < most; {
+		var frame runtime.Frame
+		if frame, more = frames.Next(); isApplication(frame) {
+			sites = append(sites, fmt.Sprintf("%s:%d", frame.File, frame.Line))
+		}
+	}
+	if len(sites) == 0 {
+		return "an unknown location"
+	}
+	return strings.Join(sites, ", called from ")
+}
+
+func isApplication(frame runtime.Frame) bool {
+	if name, own := strings.CutPrefix(frame.Function, modulePath); own {
+		return strings.HasSuffix(frame.File, "_test.go") || strings.HasPrefix(name, "examples/") || strings.HasPrefix(name, "tests/")
+	}
+	return !slices.ContainsFunc(libraries, func(prefix string) bool { return strings.HasPrefix(frame.Function, prefix) })
+}

@@ -1,0 +1,139 @@
+package pgxuow
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// DB runs each call in the transaction of its context, or on the pool. It has the methods of sqlc's DBTX,
+// and those that begin a transaction. Create it with [Ambient].
+type DB struct {
+	pool   *pgxpool.Pool
+	router ambient.Router
+}
+
+// Ambient is [uow.Ambient] for a unit of work from [Pool], and follows the same rules. Pass the result to
+// repositories instead of the pool:
+//
+//	queries := db.New(pgxuow.Ambient(work))
+//
+// In a unit of work, other statements fail while CopyFrom runs, and until the results of SendBatch are
+// closed. The methods Conn and LargeObjects of a transaction are not coordinated with other goroutines.
+//
+// To find the code that still uses the pool, install [Guard].
+func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
+	err := work.Validate()
+	if err == nil {
+		adapter, router := ambient.RouterOf(work, opts)
+		if b, ok := adapter.(beginner); ok {
+			return &DB{b.pool, router}
+		}
+		err = errors.New("pgxuow: Ambient needs a unit of work from pgxuow.Pool; for database/sql, use uow.Ambient")
+	}
+	return &DB{router: ambient.Router{Find: func(context.Context) (ambient.Scope, error) { return ambient.Scope{}, err }}}
+}
+
+// Guard is a hook with which a pool refuses the calls that bypass a unit of work:
+//
+//	cfg.PrepareConn = pgxuow.Guard
+//
+// A call on the pool then fails with [uow.ErrLostContext] if its context carries an open transaction, or if
+// a handler with a transaction or a Do callback makes it. That includes a Do that would begin a second
+// transaction. A context from [uow.Detach] is always accepted. Guard cannot see a call without the context in
+// another goroutine, or on a connection that was acquired earlier.
+//
+// pgx ignores BeforeAcquire if PrepareConn is set. To keep another hook, call it and Guard from one function.
+func Guard(ctx context.Context, _ *pgx.Conn) (bool, error) { return true, ambient.CheckPool(ctx) }
+
+// executor is a *pgxpool.Pool or a scoped.
+type executor interface {
+	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
+	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+	SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults
+	CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error)
+}
+
+// route returns the executor of a call, and the context to pass to it.
+func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
+	scope, err := db.router.Route(ctx)
+	if scope.Session != nil {
+		return ctx, scoped{scope}, nil
+	}
+	return uow.Detach(ctx), db.pool, err // Guard need not check the call again
+}
+
+// Exec is like [pgxpool.Pool.Exec].
+func (db *DB) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	ctx, on, err := db.route(ctx)
+	if err != nil {
+		return pgconn.CommandTag{}, err
+	}
+	return on.Exec(ctx, sql, args...)
+}
+
+// Query is like [pgxpool.Pool.Query].
+func (db *DB) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	ctx, on, err := db.route(ctx)
+	if err != nil {
+		return failedRows{err}, err
+	}
+	return on.Query(ctx, sql, args...)
+}
+
+// QueryRow is like [pgxpool.Pool.QueryRow].
+func (db *DB) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	ctx, on, err := db.route(ctx)
+	if err != nil {
+		return failedRows{err}
+	}
+	return on.QueryRow(ctx, sql, args...)
+}
+
+// SendBatch is like [pgxpool.Pool.SendBatch].
+func (db *DB) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
+	ctx, on, err := db.route(ctx)
+	if err != nil {
+		return failedBatch{err}
+	}
+	return on.SendBatch(ctx, b)
+}
+
+// CopyFrom is like [pgxpool.Pool.CopyFrom].
+func (db *DB) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
+	ctx, on, err := db.route(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return on.CopyFrom(ctx, table, columns, source)
+}
+
+// Begin is like [pgxpool.Pool.Begin]. In a unit of work, it creates a savepoint.
+func (db *DB) Begin(ctx context.Context) (pgx.Tx, error) { return db.BeginTx(ctx, pgx.TxOptions{}) }
+
+// BeginTx is like [pgxpool.Pool.BeginTx]. In a unit of work, it creates a savepoint, checks the isolation
+// level as [uow.At] does, and ignores the other options.
+func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
+	scope, err := db.router.Route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if scope.Session == nil {
+		return db.pool.BeginTx(uow.Detach(ctx), opts)
+	}
+	if err := scope.Tx.CheckIsolation(ctx, stricterLevels[opts.IsoLevel]); err != nil {
+		return nil, err
+	}
+	return scoped{scope}.Begin(ctx)
+}
+
+// stricterLevels has the levels that a transaction may lack.
+var stricterLevels = map[pgx.TxIsoLevel]sql.IsolationLevel{pgx.RepeatableRead: sql.LevelRepeatableRead, pgx.Serializable: sql.LevelSerializable}

@@ -1,0 +1,212 @@
+package pgxuow
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+)
+
+// yieldingRows streams a result. If another statement needs the connection, it reads the remaining rows
+// into memory.
+type yieldingRows struct {
+	pgx.Rows
+	scope ambient.Scope
+	conn  *pgx.Conn
+
+	mu       sync.Mutex
+	closed   bool
+	yielded  bool // Rows is closed, and the following fields replace it
+	fields   []pgconn.FieldDescription
+	current  [][]byte
+	buffered [][][]byte
+	err      error // of Scan or Values
+}
+
+// Yield implements [ambient.Reader].
+func (r *yieldingRows) Yield(context.Context) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.yielded || r.closed {
+		return nil
+	}
+	r.yielded, r.current = true, cloneRow(r.Rows.RawValues())
+	r.fields = slices.Clone(r.Rows.FieldDescriptions()) // pgx reuses them for the next statement
+	for r.Rows.Next() {
+		r.buffered = append(r.buffered, cloneRow(r.Rows.RawValues()))
+	}
+	return nil
+}
+
+func cloneRow(row [][]byte) [][]byte {
+	row = slices.Clone(row)
+	for i := range row {
+		row[i] = bytes.Clone(row[i])
+	}
+	return row
+}
+
+func (r *yieldingRows) Next() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case !r.yielded:
+		r.closed = !r.Rows.Next()
+	case len(r.buffered) == 0:
+		r.closed = true
+	default:
+		r.current, r.buffered[0], r.buffered = r.buffered[0], nil, r.buffered[1:]
+	}
+	return !r.closed
+}
+
+func (r *yieldingRows) Close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.closed, r.buffered = true, nil
+	r.Rows.Close()
+}
+
+func (r *yieldingRows) Err() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err != nil {
+		return r.err
+	}
+	return r.Rows.Err()
+}
+
+func (r *yieldingRows) CommandTag() pgconn.CommandTag {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Rows.CommandTag()
+}
+
+// FieldDescriptions returns a copy, because another goroutine's statement can overwrite those of pgx.
+func (r *yieldingRows) FieldDescriptions() []pgconn.FieldDescription {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.fields == nil {
+		r.fields = slices.Clone(r.Rows.FieldDescriptions())
+	}
+	return r.fields
+}
+
+// RawValues returns a copy for the same reason.
+func (r *yieldingRows) RawValues() [][]byte {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.yielded {
+		return r.current
+	}
+	return cloneRow(r.Rows.RawValues())
+}
+
+func (r *yieldingRows) Scan(dest ...any) error {
+	if len(dest) == 1 {
+		if scanner, ok := dest[0].(pgx.RowScanner); ok { // it calls the other methods
+			return r.failIf(scanner.ScanRow(r))
+		}
+	}
+	return r.decode(func() error { return r.Rows.Scan(dest...) }, func(types *pgtype.Map) error {
+		return pgx.ScanRow(types, r.fields, r.current, dest...)
+	})
+}
+
+func (r *yieldingRows) Values() (values []any, err error) {
+	err = r.decode(func() (err error) {
+		values, err = r.Rows.Values()
+		return err
+	}, func(types *pgtype.Map) (err error) {
+		values = make([]any, len(r.current))
+		for i := 0; i < len(values) && err == nil; i++ {
+			values[i], err = decodeValue(types, r.fields[i], r.current[i])
+		}
+		return err
+	})
+	return values, err
+}
+
+func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (any, error) {
+	switch known, ok := types.TypeForOID(field.DataTypeOID); {
+	case raw == nil:
+		return nil, nil
+	case ok:
+		return known.Codec.DecodeValue(types, field.DataTypeOID, field.Format, raw)
+	case field.Format == pgx.TextFormatCode:
+		return string(raw), nil
+	}
+	return raw, nil
+}
+
+// decode calls the function that applies to the current row. A buffered row needs a turn, because the
+// connection's type map is not safe for concurrent use.
+func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) error) error {
+	if done, err := r.unlessYielded(streamed); done {
+		return err
+	}
+	top := ambient.Scope{Session: r.scope.Session, Tx: r.scope.Tx}
+	return r.failIf(top.Use(context.Background(), ambient.Read, func() (ambient.Reader, error) { return nil, buffered(r.conn.TypeMap()) }))
+}
+
+func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.yielded {
+		return false, nil
+	}
+	return true, fn()
+}
+
+// failIf closes the rows after an error, as pgx does.
+func (r *yieldingRows) failIf(err error) error {
+	if err != nil {
+		r.Close()
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.err = err
+	}
+	return err
+}
+
+// firstRow is the result of QueryRow.
+type firstRow struct{ rows pgx.Rows }
+
+func (r firstRow) Scan(dest ...any) error {
+	defer r.rows.Close()
+	for _, target := range dest {
+		if _, ok := target.(*pgtype.DriverBytes); ok {
+			return errors.New("cannot scan into *pgtype.DriverBytes from QueryRow")
+		}
+	}
+	found := r.rows.Next()
+	if found {
+		_ = r.rows.Scan(dest...) // Err returns the error
+	}
+	r.rows.Close()
+	if err := r.rows.Err(); err != nil || found {
+		return err
+	}
+	return pgx.ErrNoRows
+}
+
+// failedRows is the result of a query that was not sent. pgx lets callers check the error on the rows.
+type failedRows struct{ err error }
+
+func (failedRows) Close()                                       {}
+func (f failedRows) Err() error                                 { return f.err }
+func (failedRows) CommandTag() pgconn.CommandTag                { return pgconn.CommandTag{} }
+func (failedRows) FieldDescriptions() []pgconn.FieldDescription { return nil }
+func (failedRows) Next() bool                                   { return false }
+func (f failedRows) Scan(...any) error                          { return f.err }
+func (f failedRows) Values() ([]any, error)                     { return nil, f.err }
+func (failedRows) RawValues() [][]byte                          { return nil }
+func (failedRows) Conn() *pgx.Conn                              { return nil }
+func (failedRows) TypeMap() *pgtype.Map                         { return nil }

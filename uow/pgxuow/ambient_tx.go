@@ -1,0 +1,162 @@
+package pgxuow
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"sync/atomic"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+)
+
+// scoped runs statements in the transaction of a unit of work. If its scope is a savepoint from Begin, it
+// is also the pgx.Tx of that savepoint.
+type scoped struct{ scope ambient.Scope }
+
+func (s scoped) run(ctx context.Context, kind ambient.Kind, fn func(pgx.Tx) (ambient.Reader, error)) error {
+	return mapDone(s.scope.Run(ctx, kind, func(native any) (ambient.Reader, error) { return fn(native.(pgx.Tx)) }))
+}
+
+func mapDone(err error) error {
+	if errors.Is(err, sql.ErrTxDone) {
+		return pgx.ErrTxClosed
+	}
+	return err
+}
+
+func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
+	err = s.run(ctx, ambient.KindOf(sql, false), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+		tag, err = tx.Exec(ctx, sql, args...)
+		return nil, err
+	})
+	return tag, err
+}
+
+func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	r := &yieldingRows{scope: s.scope}
+	err := s.run(ctx, ambient.KindOf(sql, true), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+		if r.Rows, err = tx.Query(ctx, sql, args...); err != nil { //nolint:sqlclosecheck // the caller closes them
+			return nil, err
+		}
+		r.conn = tx.Conn()
+		return r, nil
+	})
+	if err != nil {
+		return failedRows{err}, err
+	}
+	return r, nil
+}
+
+func (s scoped) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+	rows, _ := s.Query(ctx, sql, args...) //nolint:sqlclosecheck // Scan closes them and returns the error
+	return firstRow{rows}
+}
+
+func (s scoped) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
+	kind := ambient.Read
+	for _, queued := range b.QueuedQueries {
+		kind = max(kind, ambient.KindOf(queued.SQL, true))
+	}
+	results := &busyBatch{}
+	err := s.run(ctx, kind, func(tx pgx.Tx) (ambient.Reader, error) {
+		results.BatchResults = tx.SendBatch(ctx, b)
+		return &results.busy, nil
+	})
+	if err != nil {
+		return failedBatch{err}
+	}
+	return results
+}
+
+// CopyFrom does not keep the turn, because a source that queries the database would wait for it forever.
+func (s scoped) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
+	var native pgx.Tx
+	copying := new(busy)
+	defer copying.done.Store(true)
+	err := s.run(ctx, ambient.Write, func(tx pgx.Tx) (ambient.Reader, error) {
+		native = tx
+		return copying, nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	return native.CopyFrom(ctx, table, columns, source)
+}
+
+func (s scoped) Prepare(ctx context.Context, name, sql string) (prepared *pgconn.StatementDescription, err error) {
+	err = s.run(ctx, ambient.Read, func(tx pgx.Tx) (_ ambient.Reader, err error) {
+		prepared, err = tx.Prepare(ctx, name, sql)
+		return nil, err
+	})
+	return prepared, err
+}
+
+func (s scoped) Begin(ctx context.Context) (pgx.Tx, error) {
+	inner, err := s.scope.Begin(ctx, ambient.SavepointOptions{})
+	if err != nil {
+		return nil, mapDone(err)
+	}
+	var native any
+	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() }) // the savepoint has begun the transaction
+	return nestedTx{scoped{inner}, enclosing{native.(pgx.Tx)}}, nil
+}
+
+func (s scoped) Commit(ctx context.Context) error {
+	err := s.scope.Savepoint.Release(ctx)
+	if err != nil {
+		_ = s.Rollback(ctx) // an error is the session's fault
+	}
+	var answer *pgconn.PgError
+	if errors.As(err, &answer) && answer.Code == inFailedTransaction {
+		return pgx.ErrTxCommitRollback
+	}
+	return mapDone(err)
+}
+
+const inFailedTransaction = "25P02"
+
+func (s scoped) Rollback(ctx context.Context) error { return mapDone(s.scope.Savepoint.Rollback(ctx)) }
+
+// nestedTx is the result of Begin in a unit of work. The methods that scoped lacks, such as Conn, come
+// from the enclosing transaction, which is embedded one level deeper.
+type nestedTx struct {
+	scoped
+	enclosing
+}
+
+type enclosing struct{ pgx.Tx }
+
+// busy is an [ambient.Reader] that cannot free the connection early.
+type busy struct{ done atomic.Bool }
+
+var errBusy = errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement")
+
+func (b *busy) Yield(context.Context) error {
+	if !b.done.Load() {
+		return errBusy
+	}
+	return nil
+}
+
+type busyBatch struct {
+	pgx.BatchResults
+	busy busy
+}
+
+func (b *busyBatch) Close() error {
+	defer b.busy.done.Store(true)
+	return b.BatchResults.Close()
+}
+
+type failedBatch struct{ err error }
+
+func (f failedBatch) Exec() (pgconn.CommandTag, error) { return pgconn.CommandTag{}, f.err }
+func (f failedBatch) Query() (pgx.Rows, error)         { return failedRows(f), f.err }
+func (f failedBatch) QueryRow() pgx.Row                { return failedRows(f) }
+func (f failedBatch) Close() error                     { return f.err }
+
+// Tx is part of the interface since pgx 5.12.
+func (failedBatch) Tx() pgx.Tx { return nil }
