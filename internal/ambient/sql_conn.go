@@ -28,7 +28,7 @@ func Is(db *sql.DB) bool {
 	return ok
 }
 
-// connector is also the database's driver, so that a tracing library can wrap it.
+// connector is also the database's driver. The pool's driver would open connections that bypass the router.
 type connector struct {
 	pool     *sql.DB
 	router   Router
@@ -107,9 +107,13 @@ func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
 	}
 	if err = fn(); errors.Is(err, driver.ErrBadConn) {
 		// database/sql retries, but its new connection is only virtual. After a restart of the server,
-		// the ping puts a working connection in front of the pool's stale ones.
+		// the pings discard the pool's stale connections, which would use up those retries.
 		c.release()
-		_ = c.db.pool.PingContext(ctx)
+		for range c.db.pool.Stats().Idle {
+			if c.db.pool.PingContext(ctx) == nil {
+				break
+			}
+		}
 	}
 	return err
 }

@@ -21,6 +21,8 @@ func VerifyTestMain(m goleak.TestingM) {
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
 		// After discarding a connection, pgxpool sleeps for 500 ms even if the pool is closed. goleak waits less than that.
 		goleak.IgnoreAnyFunction("github.com/jackc/pgx/v5/pgxpool.(*Pool).triggerHealthCheck.func1"),
+		// GORM cannot stop the goroutine of its statement cache.
+		goleak.IgnoreAnyFunction("gorm.io/gorm/internal/lru.NewLRU[...].func1"),
 	)
 }
 

@@ -1,0 +1,235 @@
+package ambient
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmsql "github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/wmsqluow"
+)
+
+// serve runs a strict router until the test ends. A message is dead after three failures.
+func (f *fixture) serve(t *testing.T, add func(*router.Router)) *testlog.Logger {
+	log := testlog.New()
+	r, err := router.New(router.Config{
+		Inbox: inboxstore.New(f.work), Outbox: outboxstore.New(f.work), Publisher: &fake.Publisher{},
+		Retry:  router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond, time.Millisecond}},
+		Strict: true, AcceptWarnings: []string{"database_can_lose_messages", "ordering_unknown"},
+		Accepted: inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond},
+	}, log)
+	require.NoError(t, err)
+	add(r)
+	ended := make(chan error, 1)
+	go func() { ended <- r.Run(context.Background()) }()
+	testutil.AwaitRunning(t, r, ended)
+	t.Cleanup(func() {
+		require.NoError(t, r.Close())
+		require.NoError(t, <-ended)
+	})
+	return log
+}
+
+func (f *fixture) await(t *testing.T, log *testlog.Logger, rows string, n int) {
+	require.EventuallyWithT(t, func(t *assert.CollectT) { require.Equal(t, n, f.count(t, rows), log) }, patience, tick)
+}
+
+const processed = "inbox_messages WHERE consumer = 'billing'"
+
+func orders(n int) (ids []string) {
+	for i := range n {
+		ids = append(ids, fmt.Sprintf("%03d", i))
+	}
+	return ids
+}
+
+// failing returns a handler that fails after its write, once for every third message.
+func failing(charge repository) message.NoPublishHandlerFunc {
+	var failed sync.Map
+	return func(msg *message.Message) error {
+		if err := charge(msg.Context(), msg.UUID); err != nil {
+			return err
+		}
+		if _, again := failed.LoadOrStore(msg.UUID, true); !again && msg.UUID[2]%3 == 0 {
+			return errInjected
+		}
+		return nil
+	}
+}
+
+func TestA29_HandlersChargeOnce(t *testing.T) {
+	t.Parallel()
+	for mode, batch := range map[string]int{"separate": 0, "shared": 8} {
+		t.Run(mode, func(t *testing.T) {
+			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
+				queue, ids := fake.NewQueue(8, 100), orders(20)
+				queue.Send(append(ids, ids...)...)
+				log := f.serve(t, func(r *router.Router) {
+					r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: batch}), failing(f.open(t).save))
+				})
+				require.Eventually(t, func() bool { return queue.Acks() == 2*len(ids) }, patience, tick)
+				f.await(t, log, processed, len(ids))
+				require.Equal(t, ids, f.committed(t))
+				require.NotContains(t, log.String(), "context_lost")
+			})
+		})
+	}
+}
+
+func TestA29_JoinedHandlerChargesOnce(t *testing.T) {
+	t.Parallel()
+	for _, subscriberOn := range []string{"pool", "ambient"} {
+		t.Run(subscriberOn, func(t *testing.T) {
+			f := newFixture(t, "postgres", 8)
+			db, ids, topic := f.sql(t), orders(6), "orders_"+watermill.NewShortUUID()
+			on := f.pool
+			if subscriberOn == "ambient" {
+				on = db
+			}
+			subscriber, err := wmsql.NewSubscriber(on, wmsql.SubscriberConfig{
+				SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}, OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{},
+				InitializeSchema: true, PollInterval: 10 * time.Millisecond, ResendInterval: time.Millisecond,
+			}, nil)
+			require.NoError(t, err)
+			publisher, err := wmsql.NewPublisher(f.pool, wmsql.PublisherConfig{SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}}, nil)
+			require.NoError(t, err)
+			var left sync.Once
+			log := f.serve(t, func(r *router.Router) {
+				joined := router.Configure(subscriber, router.SubscriberConfig{Joiner: wmsqluow.Joiner})
+				r.AddConsumerHandler("billing", topic, joined, failing(func(ctx context.Context, order string) error {
+					assert.ErrorIs(t, plainRepository(db)(context.Background(), "lost"), uow.ErrLostContext)
+					if order == ids[1] {
+						left.Do(func() { // this run must fail, because it leaves its transaction open
+							tx, err := db.BeginTx(ctx, nil)
+							assert.NoError(t, err)
+							assert.NoError(t, fromSQL(tx).exec(ctx, insert("left open")))
+						})
+					}
+					return plainRepository(db)(ctx, order)
+				}))
+			})
+			for _, id := range append(ids, ids...) {
+				require.NoError(t, publisher.Publish(topic, message.NewMessage(id, []byte("{}"))))
+			}
+			f.await(t, log, processed, len(ids))
+			require.Equal(t, ids, f.committed(t))
+		})
+	}
+}
+
+func TestA29_LeasedHandlerUsesThePool(t *testing.T) {
+	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
+		db, queue := f.open(t), fake.NewQueue(1, 1)
+		queue.Send("order")
+		log := f.serve(t, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
+				assert.NoError(t, db.save(msg.Context(), "a"))
+				assert.NoError(t, db.save(context.Background(), "b"), "there is no transaction to lose")
+				assert.ErrorIs(t, f.work.Do(msg.Context(), func(ctx context.Context) error {
+					assert.ErrorIs(t, db.save(msg.Context(), "lost"), uow.ErrLostContext)
+					assert.NoError(t, db.save(ctx, "rolled back"))
+					return errInjected
+				}), errInjected)
+				return nil
+			})
+		})
+		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
+		require.Equal(t, []string{"a", "b"}, f.committed(t))
+		require.NotContains(t, log.String(), "context_lost")
+	})
+}
+
+// The failures count as attempts, even if the handler ignores the error.
+func TestA29_MisuseEndsInADeadMessage(t *testing.T) {
+	t.Parallel()
+	for mode, batch := range map[string]int{"separate": 0, "shared": 8} {
+		t.Run(mode, func(t *testing.T) {
+			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
+				db, queue := f.open(t), fake.NewQueue(4, 4)
+				queue.Send("lost", "open", "undone", "correct")
+				site := nextLine()
+				lose := func() error { return db.save(context.Background(), "lost") }
+				log := f.serve(t, func(r *router.Router) {
+					subscriber := router.Configure(queue, router.SubscriberConfig{Batch: batch})
+					r.AddHandler("billing", "orders", subscriber, "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
+						ctx, output := msg.Context(), message.Messages{message.NewMessage(msg.UUID, nil)}
+						tx, err := db.begin(ctx)
+						if err != nil {
+							return nil, err
+						}
+						_ = db.exec(ctx, insert(msg.UUID))
+						switch msg.UUID {
+						case "open":
+							return output, nil
+						case "undone":
+							_ = tx.rollback(ctx)
+							return output, nil
+						case "lost":
+							return nil, lose()
+						}
+						return output, tx.commit(ctx)
+					})
+				})
+				f.await(t, log, "inbox_stored WHERE state = 'dead'", 3)
+				f.await(t, log, processed, 1)
+				require.Equal(t, []string{"correct"}, f.committed(t))
+				require.Equal(t, 1, f.count(t, "outbox_messages"))
+				for _, cause := range []string{site, "is still open", "was not part of it"} {
+					require.Contains(t, log.String(), cause)
+				}
+			})
+		})
+	}
+}
+
+func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
+	onDrivers(t, []string{"postgres", "mariadb"}, func(t *testing.T, f *fixture) {
+		queue, lost := fake.NewQueue(1, 3), context.Background()
+		var sites [3]string
+		var once sync.Once
+		var db database
+		queue.Send(orders(3)...)
+		log := f.serve(t, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", queue, func(msg *message.Message) error {
+				sites[0] = nextLine()
+				assert.NoError(t, f.work.Do(lost, func(context.Context) error { return nil }))
+				sites[1] = nextLine()
+				pool, err := uow.TxOr[sqlDBTX](lost, f.work, f.pool)
+				assert.NoError(t, err)
+				assert.Same(t, f.pool, pool)
+				once.Do(func() { db = f.open(t, uow.LogOnly()) }) // the first two need no ambient database
+				sites[2] = nextLine()
+				assert.NoError(t, db.exec(lost, insert(msg.UUID)))
+
+				for _, ctx := range []context.Context{msg.Context(), uow.Detach(msg.Context()), uow.Detach(lost)} {
+					assert.NoError(t, f.work.Do(ctx, func(context.Context) error { return nil }))
+					_, err = uow.TxOr[sqlDBTX](ctx, f.work, f.pool)
+					assert.NoError(t, err)
+				}
+				outside := make(chan error)
+				go func() { outside <- f.work.Do(lost, func(context.Context) error { return nil }) }()
+				return <-outside
+			})
+		})
+		require.Eventually(t, func() bool { return queue.Acks() == 3 }, patience, tick)
+		require.Equal(t, orders(3), f.committed(t))
+		require.Equal(t, len(sites), log.Count("info", "context_lost"), log)
+		for _, site := range sites {
+			require.True(t, log.Has("info", "context_lost", site), site)
+		}
+	})
+}
