@@ -195,7 +195,7 @@ var (
 		Event:   "shared_transactions_unguarded",
 		Message: "WARNING: messages share no transaction, because nothing guards these connections",
 		Detail:  "Each message gets a separate transaction. This MySQL or MariaDB pool keeps running statements after a deadlock has rolled back the transaction. In a shared transaction, a handler that ignored the deadlock error would lose the writes of the other messages.",
-		Remedy:  "Open the pool with mysqluow.Open.",
+		Remedy:  "Open the pool with mysqluow.Open. It lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout.",
 	}
 	logSharedMessageFailed = logline.Info{
 		Event:   "shared_transaction_message_failed",
@@ -289,14 +289,14 @@ var (
 		Event:   "connection_pool_exhausted",
 		Message: "Connection pool is exhausted and handlers are stalled",
 		Detail:  "Handler transactions hold connections while other callers wait for one. If a handler queries the pool directly, it is among those callers, and the pool is deadlocked.",
-		Remedy:  "Run the handlers' queries on the transaction from uow.Tx. Otherwise raise the pool size, and set SpareConnections to a positive number that covers their direct queries. Use leased mode for slow handlers.",
+		Remedy:  "Run the handlers' queries on uow.Ambient or uow.Tx. Otherwise raise the pool size, and set SpareConnections to a positive number that covers their direct queries. Use leased mode for slow handlers.",
 	}
 	// Logged after 30 seconds. The handlers are slow, blocked or deadlocked; see the field "cause".
 	logHandlersStalled = logline.Info{
 		Event:   "handler_transactions_stalled",
 		Message: "WARNING: handler transactions are making no progress",
 		Detail:  "Handler transactions are open, and none has begun or ended for the time in the stalled_for field.",
-		Remedy:  "Run the handlers' queries on the transaction from uow.Tx. Use leased mode for slow handlers.",
+		Remedy:  "Run the handlers' queries on uow.Ambient or uow.Tx. Use leased mode for slow handlers.",
 	}
 )
 

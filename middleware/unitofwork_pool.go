@@ -56,7 +56,7 @@ func (r *reporter) ReportStall(s connpool.Stall) {
 		return
 	case s.Pool.Size == 0:
 		fields["cause"] = "The handlers are slow or blocked, or they query the pool directly and wait for a second connection. The pool has no known limit, but a pooler such as PgBouncer may have one."
-		fields["remedy"] = "Run the handlers' queries on the transaction from uow.Tx. Behind a pooler, limit the pool to the connections that the pooler grants this process. Use leased mode for slow handlers."
+		fields["remedy"] = "Run the handlers' queries on uow.Ambient or uow.Tx. Behind a pooler, limit the pool to the connections that the pooler grants this process. Use leased mode for slow handlers."
 	case s.Pool.InUse >= s.Pool.Size:
 		fields["cause"] = "All connections are in use. The handlers are slow or blocked, or they query the pool directly and wait for a second connection."
 		fields["remedy"] = logPoolExhausted.Remedy

@@ -11,7 +11,7 @@ import (
 )
 
 // opened is the usual remedy for a misconfigured MySQL or MariaDB connection.
-const opened = "open the pool with mysqluow.Open"
+const opened = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
 
 // checkSession rejects a MySQL or MariaDB connection that has no default database, the wrong
 // character set or isolation level, or a server with a faulty JSON_TABLE.

@@ -12,6 +12,9 @@
 // the context is canceled. Inside the function, [Tx] returns the driver's transaction. The router
 // calls Do around each handler, so a handler needs only Tx.
 //
+// [Ambient] returns a *sql.DB that finds the transaction in each call's context. Existing repositories
+// and ORMs then need no change.
+//
 // A nested Do runs in a savepoint. [UnitOfWork.Join] runs a function in a savepoint of a
 // transaction that the caller owns.
 //
@@ -19,7 +22,7 @@
 // a call that must not join the transaction.
 //
 // A [UnitOfWork] value is safe for concurrent use. A transaction is not: use it only in the
-// goroutine that runs the function passed to Do.
+// goroutine that runs the function passed to Do, or share it through Ambient.
 //
 // The rest of the API is for driver adapters ([Beginner]), for transports that deliver messages in
 // a transaction ([Joiner]), and for the stores.

@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"database/sql"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/uptrace/bun"
 	"github.com/uptrace/bun/dialect/sqlitedialect"
-
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 type bunShop struct {
@@ -17,15 +14,11 @@ type bunShop struct {
 }
 
 func openBun(s *service) (shop, error) {
-	return bunShop{s, bun.NewDB(s.db, sqlitedialect.New())}, nil
+	return bunShop{s, bun.NewDB(s.ambient, sqlitedialect.New())}, nil
 }
 
 func (s bunShop) charge(msg *message.Message) error {
-	tx, err := uow.Tx[*sql.Tx](msg.Context())
-	if err != nil {
-		return err
-	}
-	_, err = s.bun.NewInsert().Conn(tx).Model(&Charge{OrderID: string(msg.Payload)}).Exec(msg.Context())
+	_, err := s.bun.NewInsert().Model(&Charge{OrderID: string(msg.Payload)}).Exec(msg.Context())
 	return err
 }
 

@@ -34,7 +34,9 @@ func openSQLite(ctx context.Context) (*service, error) {
 		return nil, err
 	}
 	work := uow.New(uow.SQL(db), dialect.SQLite)
-	s := &service{work: work, outbox: outboxstore.New(work), db: db, close: func() {
+	ambient := uow.Ambient(work)
+	s := &service{work: work, outbox: outboxstore.New(work), db: db, ambient: ambient, close: func() {
+		_ = ambient.Close()
 		_ = db.Close()
 		_ = os.RemoveAll(dir)
 	}}
@@ -50,6 +52,7 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 	}
 	name := "orm_" + strings.ToLower(rand.Text())
 	config.ConnConfig.RuntimeParams["search_path"] = name
+	config.PrepareConn = pgxuow.Guard // a handler that uses the pool itself gets an error
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, err
@@ -59,7 +62,7 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 		return nil, err
 	}
 	db, work := stdlib.OpenDBFromPool(pool), uow.New(pgxuow.Pool(pool), dialect.Postgres)
-	s := &service{work: work, outbox: outboxstore.New(work), db: db, pool: pool, close: func() {
+	s := &service{work: work, outbox: outboxstore.New(work), db: db, pgx: pgxuow.Ambient(work), close: func() {
 		_ = db.Close()
 		_, _ = pool.Exec(context.WithoutCancel(ctx), `DROP SCHEMA `+name+` CASCADE`)
 		pool.Close()

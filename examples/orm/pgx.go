@@ -5,8 +5,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jackc/pgx/v5"
-
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 type pgxShop struct{ *service }
@@ -14,16 +12,12 @@ type pgxShop struct{ *service }
 func openPgx(s *service) (shop, error) { return pgxShop{s}, nil }
 
 func (s pgxShop) charge(msg *message.Message) error {
-	tx, err := uow.Tx[pgx.Tx](msg.Context())
-	if err != nil {
-		return err
-	}
-	_, err = tx.Exec(msg.Context(), `INSERT INTO charges (order_id) VALUES ($1)`, string(msg.Payload))
+	_, err := s.pgx.Exec(msg.Context(), `INSERT INTO charges (order_id) VALUES ($1)`, string(msg.Payload))
 	return err
 }
 
 func (s pgxShop) place(ctx context.Context, order string) error {
-	return pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
+	return pgx.BeginFunc(ctx, s.pgx, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, `INSERT INTO orders (id) VALUES ($1)`, order); err != nil {
 			return err
 		}

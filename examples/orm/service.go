@@ -9,12 +9,12 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
 // shop is the part of the service that each database library implements.
@@ -37,8 +37,11 @@ type service struct {
 	work   *uow.UnitOfWork
 	outbox *outboxstore.Store
 	db     *sql.DB
-	pool   *pgxpool.Pool // nil on SQLite
 	close  func()
+
+	// The libraries use these instead of the pool. They find the transaction in each call's context.
+	ambient *sql.DB    // on SQLite
+	pgx     *pgxuow.DB // on Postgres
 }
 
 const (

@@ -2,12 +2,10 @@ package main
 
 import (
 	"context"
-	"database/sql"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/examples/orm/queries"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 type sqlcShop struct{ *service }
@@ -15,15 +13,11 @@ type sqlcShop struct{ *service }
 func openSQLC(s *service) (shop, error) { return sqlcShop{s}, nil }
 
 func (s sqlcShop) charge(msg *message.Message) error {
-	tx, err := uow.Tx[*sql.Tx](msg.Context())
-	if err != nil {
-		return err
-	}
-	return queries.New(tx).InsertCharge(msg.Context(), string(msg.Payload))
+	return queries.New(s.ambient).InsertCharge(msg.Context(), string(msg.Payload))
 }
 
 func (s sqlcShop) place(ctx context.Context, order string) error {
-	tx, err := s.db.BeginTx(ctx, nil)
+	tx, err := s.ambient.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}

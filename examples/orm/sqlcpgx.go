@@ -7,7 +7,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/watermill-inbox/watermill-inbox/examples/orm/pgxqueries"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 type sqlcPgxShop struct{ *service }
@@ -15,15 +14,11 @@ type sqlcPgxShop struct{ *service }
 func openSQLCWithPgx(s *service) (shop, error) { return sqlcPgxShop{s}, nil }
 
 func (s sqlcPgxShop) charge(msg *message.Message) error {
-	tx, err := uow.Tx[pgx.Tx](msg.Context())
-	if err != nil {
-		return err
-	}
-	return pgxqueries.New(tx).InsertCharge(msg.Context(), string(msg.Payload))
+	return pgxqueries.New(s.pgx).InsertCharge(msg.Context(), string(msg.Payload))
 }
 
 func (s sqlcPgxShop) place(ctx context.Context, order string) error {
-	return pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
+	return pgx.BeginFunc(ctx, s.pgx, func(tx pgx.Tx) error {
 		if err := pgxqueries.New(tx).InsertOrder(ctx, order); err != nil {
 			return err
 		}
