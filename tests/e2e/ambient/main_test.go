@@ -151,6 +151,7 @@ func (f *fixture) open(t testing.TB, opts ...uow.AmbientOption) database {
 type sqlDBTX interface {
 	ExecContext(context.Context, string, ...any) (sql.Result, error)
 	QueryContext(context.Context, string, ...any) (*sql.Rows, error)
+	QueryRowContext(context.Context, string, ...any) *sql.Row
 }
 
 func fromSQL(db sqlDBTX) database {
