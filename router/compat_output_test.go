@@ -86,7 +86,7 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		b.AddMiddleware(middleware.Recover, wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
 		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 	}
-	const named = `middlewares="router_test.signOutput \(compat_output_test.go:\d+\)"`
+	const named = `middlewares="?router_test.signOutput \(compat_output_test.go:\d+\)[^,]`
 	for name, setup := range map[string]func(*bench){
 		"router":  func(b *bench) { add(b); b.AddMiddleware(signOutput) },
 		"handler": func(b *bench) { add(b).AddMiddleware(signOutput) },
@@ -101,7 +101,8 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, strict())
 			setup(b)
-			require.Regexp(t, named, b.failedStartup(t))
+			b.requireStartup(t)
+			require.Regexp(t, named, b.log.String())
 		})
 	}
 	t.Run("late handler", func(t *testing.T) {
@@ -109,7 +110,9 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		add(b)
 		b.AddConsumerHandler("no output", "a", b.subscriber(), nothing).AddMiddleware(signOutput)
 		b.start(t, t.Context())
+		require.NotContains(t, b.log.String(), "middleware_misses_output")
 		b.AddHandler("late", "b", b.subscriber(), "out", nil, returnsMessage).AddMiddleware(signOutput)
-		require.Regexp(t, named, b.RunHandlers(t.Context()))
+		require.NoError(t, b.RunHandlers(t.Context()))
+		require.Regexp(t, named, b.log.String())
 	})
 }

@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,9 +81,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 		n.line.Log(h.startupLogger(), n.fields)
 	}
 	if len(spec.subscribers) > 0 { // otherwise start runs late, and r.starting belongs to another handler
-		if unused := h.unusedDecorator(*r.starting.Load()); unused != nil {
-			logDecoratorUnused.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"decorator": fmt.Sprintf("%T", unused)}))
-		}
+		h.warnOfUnusedDecorator(*r.starting.Load())
 	}
 	h.warnOfOutputMiddlewares()
 	if h.stages, err = h.buildStages(); err != nil {

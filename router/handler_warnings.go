@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -91,8 +92,9 @@ func (p *plan) startsOvertaking() bool {
 }
 
 // unusedDecorator returns a publisher decorator that wraps the handler's publisher, but not
-// the publisher to which the outbox forwards the handler's messages. It returns nil if there is none.
-func (h *handler) unusedDecorator(decorated message.Publisher) message.Publisher {
+// the publisher to which the outbox forwards the handler's messages. It returns nil if there is none, and
+// Watermill's metrics decorator only if there is no other.
+func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.Publisher) {
 	spec, layers := h.plan.spec, unwrap.Layers(decorated)
 	if !h.storesOutput() || len(layers) == 0 {
 		return nil
@@ -105,10 +107,20 @@ func (h *handler) unusedDecorator(decorated message.Publisher) message.Publisher
 	}
 	for _, layer := range layers {
 		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return introspect.SameType(p, layer) }) {
-			return layer
+			if unused = layer; !introspect.IsMetricsPublisher(layer) {
+				break
+			}
 		}
 	}
-	return nil
+	return unused
+}
+
+// warnOfUnusedDecorator logs the result of unusedDecorator. Missing metrics do not affect messages.
+func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
+	if unused := h.unusedDecorator(decorated); unused != nil {
+		line := logDecoratorUnused.If(!introspect.IsMetricsPublisher(unused))
+		line.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"decorator": fmt.Sprintf("%T", unused)}))
+	}
 }
 
 // adaptRequeuer sets the message ID for the handler of Watermill's Requeuer. That handler receives a

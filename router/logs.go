@@ -266,11 +266,11 @@ var (
 		Detail:  "A middleware such as IgnoreErrors acks the message, although the handler's transaction was rolled back and its messages were discarded.",
 		Remedy:  "To commit them, wrap the handler function with the middleware instead of adding it to the router. To store the message as dead, remove the middleware and return middleware.Permanent(err).",
 	}
-	logOutputMissed = logline.Risk{
+	logOutputMissed = logline.Advisory{
 		Event:   "middleware_misses_output",
 		Message: "WARNING: middlewares do not receive returned messages",
 		Detail:  "The outbox stores the messages that this handler returns, so the listed middlewares cannot read, change or remove them.",
-		Remedy:  "If a middleware uses the returned messages, wrap the handler function with it instead of calling AddMiddleware. If none does, add this event to Config.AcceptWarnings.",
+		Remedy:  "If a middleware uses the returned messages, wrap the handler function with it instead of calling AddMiddleware. If none does, add this event to AcceptWarnings.",
 	}
 	// Strict: The delivery fails. The message is retried, and then becomes a dead letter.
 	logRepublished = logline.Risk{
@@ -279,6 +279,7 @@ var (
 		Detail:  "The handler returns a message with the incoming ID to the topic that it subscribes to. The inbox skips that message as a duplicate.",
 		Remedy:  "Give the message a new ID, or return an error to retry it. If the topic is on another broker, add this event to Config.AcceptWarnings.",
 	}
+	// Strict: Startup fails, unless the decorator only records Watermill's metrics.
 	logDecoratorUnused = logline.Risk{
 		Event:   "publisher_decorator_unused",
 		Message: "WARNING: a publisher decorator misses returned messages",
@@ -368,7 +369,7 @@ var (
 	}
 )
 
-var logSharedOutbox = logline.Risk{
+var logSharedOutbox = logline.Advisory{
 	Event:   "shared_outbox_unfiltered",
 	Message: "WARNING: a shared outbox is forwarded unfiltered",
 	Detail:  "NewService declares that another service uses these tables. This router also sends that service's outbox messages to Config.Publisher, which is correct only if both use the same broker.",
@@ -377,6 +378,9 @@ var logSharedOutbox = logline.Risk{
 
 // Log lines about where a handler's messages are published. They are logged when it subscribes.
 var (
+	// Strict: Startup fails if this router does not forward the topic, or if the handler's publisher is known to
+	// differ from the topic's. That means another type, an additional wrapper or another GoChannel. For RabbitMQ and
+	// Kafka, it also means other addresses, another exchange or routing key, or another type of marshaler.
 	logPublisherUnused = logline.Risk{
 		Event:   "handler_publisher_unused",
 		Message: "WARNING: the handler's own publisher is not used",

@@ -135,8 +135,9 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		target := routeOf(routes, spec.publishTopic)
 		add(len(routes) > 0 && target.publisher == nil,
 			logTopicNotForwarded, watermill.LogFields{"publish_topic": spec.publishTopic})
-		add(spec.expectsOtherPublisher(target.publisher),
-			logPublisherUnused, unusedPublisherFields(spec, target))
+		if spec.expectsOtherPublisher(target.publisher) {
+			add(true, logPublisherUnused.If(spec.publisherDiffers(target.publisher)), unusedPublisherFields(spec, target))
+		}
 	}
 	return all
 }

@@ -125,6 +125,24 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 	})
 }
 
+// publisherDiffers reports whether target is known to publish the handler's messages differently than the
+// handler's own publisher would. Being another instance is no evidence of that. The handler must have a
+// publisher, and target may be nil.
+func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
+	own, used := unwrap.Layers(s.publisher), unwrap.Layers(target)
+	if len(used) == 0 {
+		return true
+	}
+	bypassed := func(p message.Publisher) bool {
+		return !introspect.IsMetricsPublisher(p) && !slices.ContainsFunc(used, func(u message.Publisher) bool { return introspect.SameType(p, u) })
+	}
+	if s.wrapped && slices.ContainsFunc(own[leadingDelays(own):], bypassed) { // otherwise unusedDecorator checks the wrappers
+		return true
+	}
+	inner := own[len(own)-1]
+	return introspect.TypeOf(inner) != outboxPublisher && introspect.PublishersDiffer(inner, used[len(used)-1], s.publishTopic)
+}
+
 // unusedPublisherFields returns the fields of [logPublisherUnused].
 func unusedPublisherFields(spec handlerSpec, target route) watermill.LogFields {
 	fields := watermill.LogFields{"publish_topic": spec.publishTopic}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/assert"
@@ -27,6 +28,11 @@ import (
 
 func strict(accepted ...string) func(*router.Config) {
 	return func(c *router.Config) { c.Strict, c.AcceptWarnings = true, accepted }
+}
+
+// unconfirmedRoute causes a warning about the whole router.
+func unconfirmedRoute(c *router.Config) {
+	c.Routes = []router.Route{routeTo(&amqp.Publisher{}, "unused")}
 }
 
 var (
@@ -60,7 +66,7 @@ func (b *bench) failedStartup(t *testing.T) error {
 func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 	for range 10 { // Watermill starts the handlers in random order
 		publisher := &fake.Publisher{}
-		b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService, c.Publisher = "shop", true, publisher })
+		b := newBench(t, strict(), unconfirmedRoute, func(c *router.Config) { c.Service, c.Publisher = "shop", publisher })
 		require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "out", nil))
 		}))
@@ -71,7 +77,7 @@ func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 
 		err := b.failedStartup(t)
 		for _, part := range []string{
-			"shared_outbox_unfiltered", `max_attempts_without_pauses (consumer="shop/own"`, `inbox_off_for_broker (consumer="shop/embedded"`,
+			"watermill_amqp_no_confirms", `max_attempts_without_pauses (consumer="shop/own"`, `inbox_off_for_broker (consumer="shop/embedded"`,
 			"Fix: Set Retry.Pauses", "Config.AcceptWarnings",
 		} {
 			require.ErrorContains(t, err, part)
@@ -82,16 +88,16 @@ func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 }
 
 func TestStrictWithoutHandlers(t *testing.T) {
-	b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService = "shop", true })
-	require.ErrorContains(t, b.failedStartup(t), "shared_outbox_unfiltered")
+	b := newBench(t, strict(), unconfirmedRoute)
+	require.ErrorContains(t, b.failedStartup(t), "watermill_amqp_no_confirms")
 }
 
 func TestStrictJoinsInvalidSettings(t *testing.T) {
-	b := newBench(t, strict(), func(c *router.Config) { c.Service, c.NewService = "shop", true })
+	b := newBench(t, strict(), unconfirmedRoute)
 	b.AddConsumerHandler("billing", "a", b.subscriber(), nil)
 	err := b.failedStartup(t)
 	require.ErrorContains(t, err, "has no function")
-	require.ErrorContains(t, err, "shared_outbox_unfiltered")
+	require.ErrorContains(t, err, "watermill_amqp_no_confirms")
 }
 
 func TestStrictRejectsOnlyTheLateHandler(t *testing.T) {

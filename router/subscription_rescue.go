@@ -43,7 +43,16 @@ func (s *subscription) offerRescue() *transport.Rescue {
 			return false
 		}
 	}
-	return &transport.Rescue{Possible: possible, Done: sync.OnceFunc(func() { close(done) })}
+	return &transport.Rescue{Planned: s.plansToStore(), Possible: possible, Done: sync.OnceFunc(func() { close(done) })}
+}
+
+// plansToStore predicts s.stores while the subscriber subscribes, which is before the plan is resolved.
+func (s *subscription) plansToStore() bool {
+	r, spec := s.router, s.request.spec
+	if !spec.wrapped {
+		spec.name = "unidentified" // identify finds the name later
+	}
+	return resolve(r.cfg, r.store, spec, spec.inspect()).receivesStored && !r.store.noRetryQueue
 }
 
 func (s *subscription) needsRescue(msg *message.Message) bool {

@@ -46,7 +46,7 @@ type line struct {
 	Remedy string
 }
 
-// Line is an [Info] or a [Risk].
+// Line is an [Info], a [Risk] or an [Advisory].
 type Line interface {
 	Log(logger watermill.LoggerAdapter, fields watermill.LogFields)
 }

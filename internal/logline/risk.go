@@ -17,15 +17,27 @@ import (
 // Warnings about incidents and performance are [Info] lines, which never fail anything.
 type Risk line
 
+// Advisory is logged and accepted like a [Risk], but never fails anything. Use it if the library has no
+// evidence that this setup is unsafe, and for a new check, because a program that starts under
+// Config.Strict must keep starting. Its event must be listed in [RiskEvents].
+type Advisory line
+
 // Log writes the line with fields. During a router's startup, its [Policy] also records the risk.
 func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	policy, all := policyOf(logger), safeFields(logger, line(l).with(fields))
-	if policy.accepts(l.Event) {
+	if policy := policyOf(logger); !policy.accepts(l.Event) {
+		policy.record(l, fields)
+	}
+	Advisory(l).Log(logger, fields)
+}
+
+// Log writes the line with fields.
+func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
+	all := safeFields(logger, line(l).with(fields))
+	if policyOf(logger).accepts(l.Event) {
 		all["accepted"] = true
 		logger.Info(l.Message, all)
 		return
 	}
-	policy.record(l, fields)
 	logger = OrDefault(logger)
 	if warn := warnFunc(logger); warn != nil {
 		warn(l.Message, all)
@@ -36,6 +48,14 @@ func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 		text = cause
 	}
 	logger.Error(l.Message, errors.New(text), all)
+}
+
+// If returns l if there is evidence that the setup is unsafe, and otherwise l as an [Advisory].
+func (l Risk) If(evidence bool) Line {
+	if evidence {
+		return l
+	}
+	return Advisory(l)
 }
 
 // Err returns an error that describes the risk if the [Policy] of logger rejects it, and otherwise

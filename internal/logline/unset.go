@@ -2,8 +2,8 @@ package logline
 
 import "github.com/ThreeDotsLabs/watermill"
 
-// Unset replaces a nil logger. It discards every line, except that a [Risk] goes to slog's default
-// logger. An application that passes watermill.NopLogger gets no lines at all.
+// Unset replaces a nil logger. It discards every line, except that a [Risk] or [Advisory] goes to slog's
+// default logger. An application that passes watermill.NopLogger gets no lines at all.
 type Unset struct{ watermill.NopLogger }
 
 // With implements watermill.LoggerAdapter.

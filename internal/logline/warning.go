@@ -17,11 +17,12 @@ const warningPrefix = "WARNING: "
 //
 // Warnings start with "WARNING:". With watermill.NewSlogLogger, they are logged at slog's WARN
 // level. Another adapter, or a wrapper around that one, receives them in its method Warn(msg string,
-// fields watermill.LogFields). If it has no such method, the warnings that are marked as a risk are
-// logged at error level, and the others at info level.
+// fields watermill.LogFields). If it has no such method, the warnings that are marked as a risk or
+// an advisory are logged at error level, and the others at info level. Config.Strict never rejects an
+// advisory.
 //
-// If the logger is nil, risks go to slog's default logger at error level. watermill.NopLogger
-// discards them too.
+// If the logger is nil, risks and advisories go to slog's default logger at error level.
+// watermill.NopLogger discards them too.
 //
 // A message that is processed, skipped or published without a problem is not logged above debug
 // level.

@@ -61,6 +61,7 @@ var (
 
 // Lines about a subscription.
 var (
+	// Strict: Startup fails, unless the handler has an inbox that can store messages near the limit.
 	logDefaultDeliveryLimit = logline.Risk{
 		Event:   "rabbitmq_default_delivery_limit",
 		Message: "WARNING: quorum queue has no explicit delivery limit",

@@ -24,6 +24,61 @@ func strictRouter(t *testing.T, accepted ...string) *router.Router {
 	return r
 }
 
+var unprotected = router.SubscriberConfig{EnableInbox: router.Off}
+
+// startupError returns the error of a failed startup, or nil after it has started and stopped r.
+func startupError(t *testing.T, r *router.Router) error {
+	stopped := make(chan error, 1)
+	go func() { stopped <- r.Run(t.Context()) }()
+	select {
+	case err := <-stopped:
+		require.Error(t, err)
+		return err
+	case <-r.Running():
+		require.NoError(t, r.Close())
+		return receive(t, stopped)
+	}
+}
+
+// quorumConfig describes an existing queue as a quorum queue without a delivery limit.
+func quorumConfig(t *testing.T) (cfg rabbitmq.SubscriberConfig, queue string) {
+	cfg, queue = rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()
+	declare(t, bare(t, cfg.Connection.AmqpURI), queue)
+	cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, amqp.Table{"x-queue-type": "quorum"}
+	return cfg, queue
+}
+
+func ignore(*message.Message) error { return nil }
+
+func TestA27_DefaultDeliveryLimitNeedsTheInbox(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg       router.SubscriberConfig
+		protected bool
+	}{
+		"inbox":              {protected: true},
+		"inbox off":          {cfg: unprotected},
+		"no stored messages": {cfg: router.SubscriberConfig{EnableAccepted: router.Off}},
+	} {
+		for _, embedded := range []bool{false, true} {
+			cfg, queue := quorumConfig(t)
+			r, s := strictRouter(t, "inbox_off_for_broker", "retry_pauses_ignored"), message.Subscriber(newSubscriber(t, cfg))
+			if !c.protected {
+				s = router.Configure(s, c.cfg)
+			}
+			if embedded {
+				addCommandHandler(t, r, queue, s, ignore)
+			} else {
+				r.AddConsumerHandler("mail", queue, s, ignore)
+			}
+			if err := startupError(t, r); c.protected {
+				require.NoError(t, err, name)
+			} else {
+				require.ErrorContains(t, err, "rabbitmq_default_delivery_limit", name)
+			}
+		}
+	}
+}
+
 // A failed startup must not use up the delivery limit that it warns of.
 func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	cfg, queue := rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()
@@ -36,8 +91,8 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	defer cancel()
 
 	r := strictRouter(t)
-	r.AddConsumerHandler("mail", queue, newSubscriber(t, cfg), func(*message.Message) error { return nil })
-	addCommandHandler(t, r, queue, newSubscriber(t, cfg), func(*message.Message) error { return nil })
+	r.AddConsumerHandler("mail", queue, router.Configure(newSubscriber(t, cfg), unprotected), func(*message.Message) error { return nil })
+	addCommandHandler(t, r, queue, router.Configure(newSubscriber(t, cfg), unprotected), func(*message.Message) error { return nil })
 	err := r.Run(ctx)
 	require.ErrorContains(t, err, "rabbitmq_default_delivery_limit")
 	require.ErrorContains(t, err, "rabbitmq_queue_shared")
@@ -47,8 +102,8 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	require.False(t, delivery.Redelivered)
 
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "2"}))
-	r = strictRouter(t, "rabbitmq_default_delivery_limit")
-	r.AddConsumerHandler("mail", queue, newSubscriber(t, cfg), func(*message.Message) error { go r.Close(); return nil })
+	r = strictRouter(t, "rabbitmq_default_delivery_limit", "inbox_off_for_broker")
+	r.AddConsumerHandler("mail", queue, router.Configure(newSubscriber(t, cfg), unprotected), func(*message.Message) error { go r.Close(); return nil })
 	require.NoError(t, r.Run(ctx))
 	require.NoError(t, ctx.Err())
 }

@@ -92,7 +92,7 @@ func (q *subscription) warnOfSettings() {
 		logQueueShared.Log(q.riskLogger, q.fields())
 	}
 	if _, configured := s.cfg.deliveryLimit(); !configured && s.cfg.Queue.Arguments["x-queue-type"] == "quorum" && !s.cfg.hasDeadLetterExchange() {
-		logDefaultDeliveryLimit.Log(q.riskLogger, q.fields())
+		logDefaultDeliveryLimit.If(q.rescue == nil || !q.rescue.Planned).Log(q.riskLogger, q.fields())
 	}
 	if limit, _ := integer(s.cfg.Queue.Arguments["x-delivery-limit"]); limit < 0 && (q.inOrder() || q.byKey()) {
 		logUnlimitedReorders.Log(q.riskLogger, q.fields())

@@ -180,8 +180,11 @@ func TestReferenceLogEvents(t *testing.T) {
 		}
 		doc, strict, _ := strings.Cut(line.doc, "Strict: ")
 		level := line.level
-		if level == "risk" {
-			level = "[risk](#strict)"
+		if level == "advisory" {
+			strict = "No effect, because this is an advisory."
+		}
+		if level == "risk" || level == "advisory" {
+			level = "[" + level + "](#strict)"
 			risks = append(risks, strings.TrimSuffix("- "+reference.Link(line.event)+": "+reference.Inline(strict), ": "))
 		}
 		events = append(events, "### "+line.event, fmt.Sprintf("`%s` (%s)", line.message, level), reference.Inline(line.detail), reference.Markdown(doc, 4))

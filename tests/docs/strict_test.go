@@ -17,7 +17,7 @@ func TestEveryWarningIsClassified(t *testing.T) {
 	var risks, others []string
 	for _, line := range declaredLogLines(t) {
 		warning := strings.HasPrefix(line.message, "WARNING: ")
-		if line.level == "risk" {
+		if line.level == "risk" || line.level == "advisory" {
 			assert.True(t, warning, "the message of %s must start with WARNING", line.event)
 			risks = append(risks, line.event)
 		} else if warning {
@@ -27,7 +27,7 @@ func TestEveryWarningIsClassified(t *testing.T) {
 	harmless, err := os.ReadFile("testdata/harmless_warnings.txt")
 	require.NoError(t, err)
 	assert.ElementsMatch(t, others, strings.Fields(string(harmless)),
-		"declare a warning about an unsafe setup as a logline.Risk; list an incident or a hint in testdata/harmless_warnings.txt")
+		"declare a warning about an unsafe setup as a logline.Risk or logline.Advisory; list an incident or a hint in testdata/harmless_warnings.txt")
 	slices.Sort(risks)
 	assert.Equal(t, risks, logline.RiskEvents, "update internal/logline/risk_events.go")
 }

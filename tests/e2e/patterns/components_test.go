@@ -61,7 +61,15 @@ var componentPatterns = []pattern{
 	}},
 	{
 		name: "metrics", plain: "handler_execution_time_seconds publish_time_seconds", verdict: reported, event: "error:publisher_decorator_unused",
-		ours: "handler_execution_time_seconds", noKills: true, program: (*app).measure,
+		ours: "handler_execution_time_seconds", strict: "handler_execution_time_seconds", noKills: true, program: (*app).measure,
+	},
+	{
+		name: "publisher decorator between metrics", plain: "out:a! out:b! out:c!", verdict: reported, event: "error:publisher_decorator_unused",
+		ours: "out:a out:b out:c", strict: "run-failed", noKills: true,
+		program: func(a *app) {
+			a.embedded.AddPublisherDecorators(metricsBuilder.DecoratePublisher, headerDecorator, metricsBuilder.DecoratePublisher)
+			a.transform(echo)
+		},
 	},
 	{
 		name: "metrics in Config", plain: "handler_execution_time_seconds publish_time_seconds", verdict: equal, guide: "DecoratePublisher", noKills: true, program: (*app).measure,

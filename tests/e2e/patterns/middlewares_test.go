@@ -137,7 +137,7 @@ var middlewarePatterns = []pattern{
 	},
 	{
 		name: "middleware changes output", plain: "out:a! out:b! out:c!", verdict: reported, event: "error:middleware_misses_output",
-		ours: "out:a out:b out:c", strict: "run-failed",
+		ours: "out:a out:b out:c", strict: "out:a out:b out:c", // the router cannot tell it from a logging middleware
 		program: func(a *app) { a.transform(echo, eachOutput(setHeader)) },
 	},
 	changesOutputIn("shared transactions", router.SubscriberConfig{Batch: 2}),
@@ -155,15 +155,13 @@ var middlewarePatterns = []pattern{
 		name: "middleware renames output", plain: "out:a out:b out:c", verdict: reported, event: "error:middleware_misses_output", ours: "out:a out:b out:c",
 		program: func(a *app) { a.transform(echo, eachOutput(func(msg *message.Message) { msg.UUID += "-renamed" })) },
 	},
-	{name: "middleware adds output", plain: "out:a out:audit out:b out:c", guide: "accept `middleware_misses_output`", program: func(a *app) {
+	{name: "middleware adds output", plain: "out:a out:audit out:b out:c", program: func(a *app) {
 		a.transform(echo, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				produced, err := next(msg)
 				return append(produced, message.NewMessage("audit", []byte("audit"))), err
 			}
 		})
-	}, configure: func(_ *app, cfg *router.Config) {
-		cfg.AcceptWarnings = append(cfg.AcceptWarnings, "middleware_misses_output")
 	}},
 	{name: "output middleware around the function", plain: "out:a! out:b! out:c!", guide: "withHeaders(handle)", program: func(a *app) { a.transform(eachOutput(setHeader)(echo)) }},
 	{name: "subscriber decorator", plain: "xa xb xc", program: func(a *app) {

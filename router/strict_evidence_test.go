@@ -1,0 +1,92 @@
+package router_test
+
+import (
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+)
+
+// requireStartup starts and stops the router.
+func (b *bench) requireStartup(t *testing.T) {
+	t.Helper()
+	stopped := b.start(t, t.Context())
+	require.NoError(t, b.Close())
+	require.NoError(t, stopped())
+}
+
+func TestA27_StrictStartsWithoutEvidence(t *testing.T) {
+	for event, c := range map[string]struct {
+		newService bool
+		prepare    func(*bench)
+	}{
+		"middleware_misses_output": {prepare: func(b *bench) {
+			b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc { return next })
+		}},
+		"shared_outbox_unfiltered": {newService: true, prepare: func(*bench) {}},
+	} {
+		t.Run(event, func(t *testing.T) {
+			run := func(accepted ...string) *bench {
+				b := newBench(t, strict(accepted...), func(cfg *router.Config) { cfg.Service, cfg.NewService = "shop", c.newService })
+				c.prepare(b)
+				b.AddHandler("billing", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
+				b.requireStartup(t)
+				return b
+			}
+			b := run()
+			require.True(t, b.log.Has("error", "event="+event), b.log)
+			require.False(t, b.log.Has("error", "event=startup_warnings"), b.log)
+			b = run(event)
+			require.True(t, b.log.Has("info", "event="+event, "accepted=true"), b.log)
+			require.False(t, b.log.Has("error"), b.log)
+		})
+	}
+}
+
+func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
+	rabbit := func(change func(*amqp.Config)) message.Publisher { // it never connects
+		cfg := amqp.NewDurablePubSubConfig("amqp://127.0.0.1:1/", nil)
+		if change != nil {
+			change(&cfg)
+		}
+		p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, nil)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, p.Close()) })
+		return p
+	}
+	other := func(string) string { return "other" }
+	goChannel := func() message.Publisher { return gochannel.NewGoChannel(gochannel.Config{}, nil) }
+	for name, c := range map[string]struct {
+		routed, own message.Publisher
+		differs     bool
+	}{
+		"same configuration": {rabbit(nil), rabbit(nil), false},
+		"unrelated setting":  {rabbit(nil), rabbit(func(c *amqp.Config) { c.Queue.GenerateName = other }), false},
+		"wrapped route":      {incomparablePublisher{Publisher: rabbit(nil)}, rabbit(nil), false},
+		"same custom type":   {&fake.Publisher{}, &fake.Publisher{}, false},
+		"address":            {rabbit(nil), rabbit(func(c *amqp.Config) { c.Connection.AmqpURI += "other" }), true},
+		"exchange":           {rabbit(nil), rabbit(func(c *amqp.Config) { c.Exchange.GenerateName = other }), true},
+		"routing key":        {rabbit(nil), rabbit(func(c *amqp.Config) { c.Publish.GenerateRoutingKey = other }), true},
+		"marshaler":          {rabbit(nil), rabbit(func(c *amqp.Config) { c.Marshaler = struct{ amqp.Marshaler }{c.Marshaler} }), true},
+		"type":               {rabbit(nil), &fake.Publisher{}, true},
+		"additional wrapper": {rabbit(nil), incomparablePublisher{Publisher: rabbit(nil)}, true},
+		"another GoChannel":  {goChannel(), goChannel(), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t, strict(), func(cfg *router.Config) { cfg.Routes = []router.Route{routeTo(c.routed, "out")} })
+			b.AddHandler("billing", "in", b.subscriber(), "out", c.own, message.PassthroughHandler)
+			if c.differs {
+				require.ErrorContains(t, b.failedStartup(t), "handler_publisher_unused")
+				return
+			}
+			b.requireStartup(t)
+			require.True(t, b.log.Has("error", "event=handler_publisher_unused"), b.log)
+		})
+	}
+}
