@@ -107,7 +107,8 @@ type Config struct {
 	// published. The effect of a problem that is found only at run time depends on its event; see
 	// docs/reference/log-events.md#strict.
 	//
-	// Set Strict in new services. By default these warnings are only logged.
+	// Set Strict in new services. By default these warnings are only logged. Warnings that are marked
+	// as an advisory are only logged under Strict too.
 	//
 	// Watermill can close the Running channel before Run returns that error. Use [Router.Ready] for readiness.
 	// For a handler that is added later, RunHandlers returns the error, and the other handlers continue.
@@ -122,6 +123,8 @@ type Config struct {
 	// AcceptWarnings lists the event names of the warnings that the application accepts, such as
 	// "inbox_off_for_broker". They fail nothing under Strict, and are logged at info level. Letter
 	// case and surrounding spaces are ignored. docs/reference/log-events.md lists the names.
+	//
+	// It applies to every handler. For a warning about one handler, use SubscriberConfig.AcceptWarnings.
 	AcceptWarnings []string
 
 	// Name identifies the router in metrics and logs. Set it if a process runs several routers, such

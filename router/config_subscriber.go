@@ -173,6 +173,13 @@ type SubscriberConfig struct {
 	// replayed dead messages, and messages stored with [inboxstore.Store.Accept]. Defaults to
 	// [Auto], which uses the router's setting.
 	EnableAccepted Switch
+	// AcceptWarnings accepts warnings about this subscriber's handlers, in addition to those in
+	// Config.AcceptWarnings, and takes the same names. It covers their settings, their subscriptions
+	// and their deliveries. The same warning about another handler is still reported.
+	//
+	// It has no effect on a warning about the whole router, such as "database_can_lose_messages" or a
+	// publisher's settings. Only Config.AcceptWarnings accepts those.
+	AcceptWarnings []string
 }
 
 // Mode selects how a handler runs.

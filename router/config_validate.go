@@ -44,7 +44,7 @@ func (c Config) validate(store storeFeatures) error {
 	p.Check(c.Inbox == nil && c.EnableInbox == On, "EnableInbox is on, but Inbox is nil; pass inboxstore.New(work)")
 	p.Check(c.Outbox == nil && c.EnableOutbox == On, "EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
 	p.Check(c.Outbox == nil && c.Publisher != nil, "Publisher is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
-	c.validateAcceptWarnings(&p)
+	validateAcceptWarnings(&p, "AcceptWarnings", c.AcceptWarnings)
 	c.validateRoutes(&p)
 	c.validateRecurring(&p)
 	problem := inbox.TextFault(c.Service, inbox.MaxID/2)
@@ -104,6 +104,7 @@ func (p *plan) validate(router Config) []error {
 	problem := rowformat.ConsumerProblem(p.consumer)
 	v.Check(p.receivesStored && problem != "", "the consumer name %s; set SubscriberConfig.Consumer to a valid name", problem)
 	v.Isolation("Isolation", cfg.Isolation, router.UnitOfWork)
+	validateAcceptWarnings(&v, "SubscriberConfig.AcceptWarnings", cfg.AcceptWarnings)
 	p.validateMode(&v)
 	p.validateRetry(&v, router)
 	return v.Errors

@@ -88,7 +88,7 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	if slices.Contains(found, true) {
 		logUnprefixedRows.Log(h.startupLogger(), watermill.LogFields{"consumer": p.consumer, "former": p.formerName})
 	}
-	return r.unchecked(logUnprefixedRows, err)
+	return r.unchecked(h.logger, logUnprefixedRows, err)
 }
 
 // hasNewName reports whether the handler's consumer has a former name, and may not have run under

@@ -42,6 +42,7 @@ type handler struct {
 	former  *formerName // nil if the consumer has no former name
 	unnamed bool        // the consumer's new name is recorded at the end of startup; see recordNames
 	stages  pipeline.Stages
+	logger  watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
 
 	subscriberTx                            pipeline.SubscriberTx
 	haltOnce, logJoining, logStoredUnjoined sync.Once
@@ -63,6 +64,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	spec.delivers = h.servedConsumer()
 	spec.adaptRequeuer()
+	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 	h.plan.byKey = h.plan.transport.Records || h.keyOrders.Load() == 1 // several subscriptions to a queue compete for its messages
 	h.resolved.Store(true)

@@ -30,9 +30,9 @@ func (h *handler) mayJoin() bool {
 func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	r := h.router
 	samePool, _ := introspect.BelongsTo(tx, connpool.StandardPool(r.cfg.UnitOfWork)) // inspectDependencies logs the error
-	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool && !logJoinerMissing.Rejected(r.logger)
+	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool && !logJoinerMissing.Rejected(h.logger)
 	if join {
-		h.logJoining.Do(func() { logJoinerMissing.Log(r.logger, h.fields()) })
+		h.logJoining.Do(func() { logJoinerMissing.Log(h.logger, h.fields()) })
 		return true
 	}
 	h.halt(pipeline.ErrNeedsJoiner)

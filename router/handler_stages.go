@@ -179,12 +179,12 @@ func (h *handler) consumer(msg *message.Message) string {
 func (h *handler) inboxConfig() middleware.InboxConfig {
 	return middleware.InboxConfig{
 		Consumer: h.consumer, MessageID: h.plan.spec.cfg.MessageID, IdempotencyKey: h.plan.spec.cfg.IdempotencyKey,
-		Logger: h.router.logger, MeterProvider: h.router.cfg.MeterProvider,
+		Logger: h.logger, MeterProvider: h.router.cfg.MeterProvider,
 	}
 }
 
 func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
-	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.router.logger, Consumer: h.consumer}
+	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.logger, Consumer: h.consumer}
 	cfg.SpareConnections, cfg.Isolation = h.router.cfg.SpareConnections, h.plan.isolation
 	if h.mayJoin() {
 		cfg.Joiner = h.join

@@ -34,9 +34,9 @@ func (h *handler) firstReport(event string) bool {
 // reportRisk logs line once per handler. It returns an error if Config.Strict rejects the risk.
 func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
 	if h.firstReport(line.Event) {
-		line.Log(h.router.logger, h.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}))
+		line.Log(h.logger, h.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}))
 	}
-	return line.Err(h.router.logger, h.fields())
+	return line.Err(h.logger, h.fields())
 }
 
 // reportSwallowed runs directly outside the application's middlewares, and reports those that ack a

@@ -270,14 +270,14 @@ var (
 		Event:   "middleware_misses_output",
 		Message: "WARNING: middlewares do not receive returned messages",
 		Detail:  "The outbox stores the messages that this handler returns, so the listed middlewares cannot read, change or remove them.",
-		Remedy:  "If a middleware uses the returned messages, wrap the handler function with it instead of calling AddMiddleware. If none does, add this event to AcceptWarnings.",
+		Remedy:  "If a middleware uses the returned messages, wrap the handler function with it instead of calling AddMiddleware. If none does, add this event to Config.AcceptWarnings.",
 	}
 	// Strict: The delivery fails. The message is retried, and then becomes a dead letter.
 	logRepublished = logline.Risk{
 		Event:   "message_republished",
 		Message: "WARNING: a handler republishes a message's ID",
 		Detail:  "The handler returns a message with the incoming ID to the topic that it subscribes to. The inbox skips that message as a duplicate.",
-		Remedy:  "Give the message a new ID, or return an error to retry it. If the topic is on another broker, add this event to Config.AcceptWarnings.",
+		Remedy:  "Give the message a new ID, or return an error to retry it. If the topic is on another broker, add this event to SubscriberConfig.AcceptWarnings.",
 	}
 	// Strict: Startup fails, unless the decorator only records Watermill's metrics.
 	logDecoratorUnused = logline.Risk{
@@ -413,7 +413,7 @@ var (
 		Event:   "service_has_unprefixed_rows",
 		Message: "WARNING: unprefixed inbox rows count as duplicates",
 		Detail:  "The inbox has rows under the handler's name without the Config.Service prefix, and this consumer skips their messages. If another service wrote those rows, this service loses the messages.",
-		Remedy:  "If another service wrote the rows, set Config.NewService. If this service wrote them, add this event to Config.AcceptWarnings.",
+		Remedy:  "If another service wrote the rows, set Config.NewService. If this service wrote them, add this event to SubscriberConfig.AcceptWarnings.",
 	}
 	logControlTables = logline.Risk{
 		Event:   "control_tables_unusable",
@@ -437,7 +437,7 @@ var (
 		Event:   "watermill_sql_wrapped",
 		Message: "WARNING: a wrapped watermill-sql subscriber has no Joiner",
 		Detail:  "The router cannot see whether the wrapper calls TxFromContext. If the wrapper lets the handler write to that transaction, a crash can lose those writes.",
-		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3. If the wrapper does not use the transaction, you can instead add this event to Config.AcceptWarnings.",
+		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3. If the wrapper does not use the transaction, you can instead add this event to SubscriberConfig.AcceptWarnings.",
 	}
 	logHandlerNeedsJoiner = logline.Error{
 		Event:   "handler_needs_joiner",

@@ -97,7 +97,7 @@ func (h *handler) pauseStages() *pipeline.Pause {
 	if h.router.store.pauses == nil {
 		return nil
 	}
-	return &pipeline.Pause{Cache: h.router.store.pauses, Consumer: h.pausedAs, Plan: h.pausePlan, Ending: h.ending, Logger: h.router.logger}
+	return &pipeline.Pause{Cache: h.router.store.pauses, Consumer: h.pausedAs, Plan: h.pausePlan, Ending: h.ending, Logger: h.logger}
 }
 
 // pausedAs returns the consumer whose pause applies to msg. A pause of the plan's consumer stops

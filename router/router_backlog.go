@@ -116,7 +116,7 @@ func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 		return nil
 	}
 	r.formerBacklog, err = r.store.backlog.Backlog(ctx)
-	return r.unchecked(logBacklogFormerName, err)
+	return r.unchecked(r.logger, logBacklogFormerName, err)
 }
 
 // warnOfFormerBacklog logs the stored messages that Config.Service has cut off from their handler.
@@ -124,11 +124,23 @@ func (r *Router) warnOfFormerBacklog() {
 	lines := 0
 	for _, b := range r.formerBacklog {
 		if renamed := r.renamedFrom(b.Consumer); renamed != "" && lines < maxBacklogLines && !r.serves(b) {
-			logBacklogFormerName.Log(r.logger, watermill.LogFields{"handler": b.Consumer, "consumer": renamed, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead})
+			logBacklogFormerName.Log(r.loggerOf(renamed), watermill.LogFields{"handler": b.Consumer, "consumer": renamed, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead})
 			lines++
 		}
 	}
 	r.formerBacklog = nil
+}
+
+// loggerOf returns the logger of the handler with the given consumer, or else the router's.
+func (r *Router) loggerOf(consumer string) watermill.LoggerAdapter {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for h := range r.handlers {
+		if h.hasConsumer() && h.plan.name == consumer {
+			return h.logger
+		}
+	}
+	return r.logger
 }
 
 // renamedFrom maps a consumer name without the Config.Service prefix, such as "billing", to the

@@ -23,17 +23,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// This file implements Config.Strict and Config.AcceptWarnings.
+// This file implements Config.Strict, and AcceptWarnings of Config and SubscriberConfig.
 
 func (c Config) policy() *logline.Policy {
-	policy := &logline.Policy{Strict: c.Strict}
-	for _, name := range c.AcceptWarnings {
-		policy.Accepted = append(policy.Accepted, eventName(name))
-	}
-	return policy
+	return &logline.Policy{Strict: c.Strict, Accepted: eventNames(c.AcceptWarnings)}
 }
 
-func eventName(name string) string { return strings.ToLower(strings.TrimSpace(name)) }
+// policy returns the router's policy base with the subscriber's accepted warnings.
+func (c SubscriberConfig) policy(base *logline.Policy) *logline.Policy {
+	return base.Accepting(eventNames(c.AcceptWarnings))
+}
+
+func eventNames(names []string) (events []string) {
+	for _, name := range names {
+		events = append(events, strings.ToLower(strings.TrimSpace(name)))
+	}
+	return events
+}
 
 // applyPolicy attaches policy to the loggers in c, and returns logger with policy attached. It must
 // run after setDefaults.
@@ -42,11 +48,11 @@ func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdap
 	return policy.Attach(logger)
 }
 
-func (c Config) validateAcceptWarnings(p *pipeline.Problems) {
-	for i, name := range c.AcceptWarnings {
-		p.Check(!slices.Contains(logline.RiskEvents, eventName(name)),
-			"AcceptWarnings[%d] %q is not a warning that Strict rejects; use the event name from the error or log line, or see the list in docs/reference/log-events.md",
-			i, inbox.Clean(name, 100))
+func validateAcceptWarnings(p *pipeline.Problems, field string, names []string) {
+	for i, event := range eventNames(names) {
+		p.Check(!slices.Contains(logline.RiskEvents, event),
+			"%s[%d] %q is not a warning that can be accepted; use the event name from the error or log line, or see the list in docs/reference/log-events.md",
+			field, i, inbox.Clean(names[i], 100))
 	}
 }
 
@@ -55,12 +61,13 @@ func strictError(rejected []error) error {
 	if len(rejected) == 0 {
 		return nil
 	}
-	return fmt.Errorf("router: the setup is unsafe; fix each problem, or list its event in Config.AcceptWarnings:\n%w", pipeline.JoinDistinct(rejected...))
+	return fmt.Errorf("router: the setup is unsafe; fix each problem, or list its event in Config.AcceptWarnings "+
+		"(for one subscriber's handlers, in SubscriberConfig.AcceptWarnings):\n%w", pipeline.JoinDistinct(rejected...))
 }
 
-// unchecked returns an error if err has prevented the check for a risk that Strict rejects.
-func (r *Router) unchecked(risk logline.Risk, err error) error {
-	if err == nil || errors.Is(err, errors.ErrUnsupported) || !risk.Rejected(r.logger) || r.isClosing() {
+// unchecked returns an error if err has prevented the check for a risk that the policy of logger rejects.
+func (r *Router) unchecked(logger watermill.LoggerAdapter, risk logline.Risk, err error) error {
+	if err == nil || errors.Is(err, errors.ErrUnsupported) || !risk.Rejected(logger) || r.isClosing() {
 		return nil
 	}
 	return fmt.Errorf("router: check for %s: %w", risk.Event, err)
@@ -88,7 +95,7 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 	if cause != nil {
 		logControlTables.Log(r.logger, watermill.LogFields{"tables": strings.Join(unusable, ", "), "cause": strings.ReplaceAll(cause.Error(), "\n", "; ")})
 	}
-	return r.unchecked(logControlTables, failure)
+	return r.unchecked(r.logger, logControlTables, failure)
 }
 
 // handlerPolicy returns the policy for a handler that is about to start. A late handler gets a
@@ -101,7 +108,9 @@ func (r *Router) handlerPolicy() *logline.Policy {
 }
 
 // startupLogger returns the logger for the warnings about the handler's settings.
-func (h *handler) startupLogger() watermill.LoggerAdapter { return h.policy.Attach(h.router.logger) }
+func (h *handler) startupLogger() watermill.LoggerAdapter {
+	return h.plan.spec.cfg.policy(h.policy).Attach(h.router.logger)
+}
 
 // lateRejections returns the rejected warnings of a late handler. finishStartup returns the others.
 func (h *handler) lateRejections() error {
@@ -117,7 +126,7 @@ func (s *subscription) offerPolicy() *logline.Policy {
 	if s.request.done.Load() {
 		return nil
 	}
-	return s.policy
+	return s.request.spec.cfg.policy(s.policy)
 }
 
 // skipSubscriber replaces open if the handler will not run, and a subscription could lose messages.
@@ -131,8 +140,14 @@ func (s *subscription) skipSubscriber() bool {
 	for c, ok := inner.(*configured); ok; c, ok = c.Subscriber.(*configured) {
 		c.apply(&spec)
 	}
-	traits := spec.inspect()
-	rejected := slices.ContainsFunc(traits.Warnings, func(risk logline.Risk) bool { return risk.Rejected(s.router.logger) })
+	traits, full := spec.inspect(), spec
+	for _, layer := range unwrap.Layers(inner) { // Configure can be inside a wrapper
+		if c, ok := layer.(*configured); ok {
+			c.describe(&full)
+		}
+	}
+	logger := full.cfg.policy(s.policy).Attach(s.router.logger)
+	rejected := slices.ContainsFunc(traits.Warnings, func(risk logline.Risk) bool { return risk.Rejected(logger) })
 	if lossy := len(traits.Warnings) > 0 || traits.CannotRequeue(); !lossy || !rejected && !s.policy.Failing() {
 		return false
 	}
@@ -165,7 +180,7 @@ func (s *subscription) awaitStrictStartup() {
 // strictChecks returns the checks for the risks that only a delivery reveals, or nil. They run after
 // the application's middlewares and before the transaction.
 func (h *handler) strictChecks() message.HandlerMiddleware {
-	logger, functions := h.router.logger, h.identityFunctions()
+	logger, functions := h.logger, h.identityFunctions()
 	checkID := h.plan.inbox && identity.LogIDChanged.Rejected(logger)
 	checkKey := h.plan.byKey && logOrderingKeyChanged.Rejected(logger)
 	if !checkID && !checkKey {
@@ -189,5 +204,5 @@ func (h *handler) identityFunctions() identity.Functions {
 	if cfg.MessageID == nil {
 		cfg.MessageID = identity.DefaultMessageID
 	}
-	return identity.Functions{Consumer: h.consumer, MessageID: cfg.MessageID, IdempotencyKey: cfg.IdempotencyKey, Logger: h.router.logger}
+	return identity.Functions{Consumer: h.consumer, MessageID: cfg.MessageID, IdempotencyKey: cfg.IdempotencyKey, Logger: h.logger}
 }

@@ -192,15 +192,15 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 	s.previous = nil
 	if p.onFailure == failHoldUntilConcurrent && p.doubtsOrdering() {
 		// Failing the delivery would itself reorder messages.
-		if logOrderingUnknown.Rejected(s.router.logger) {
+		if logOrderingUnknown.Rejected(s.logger) {
 			s.logHolding.Do(func() {
-				logOrderingUnknown.Log(s.router.logger, s.fields().Add(watermill.LogFields{
+				logOrderingUnknown.Log(s.logger, s.fields().Add(watermill.LogFields{
 					"detail": "The router cannot tell whether this subscriber delivers in order. Config.Strict forbids reordering, so a failed message stays unacked during its backoff.",
 				}))
 			})
 			return
 		}
-		logOrderingUnknown.Log(s.router.logger, s.fields())
+		logOrderingUnknown.Log(s.logger, s.fields())
 	}
 	close(s.concurrent)
 }

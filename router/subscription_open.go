@@ -174,7 +174,7 @@ func (s *subscription) subscribeStored() error {
 	}
 	ctx = transport.SharePauses(ctx, s.router.store.pauses)
 	cfg := s.router.cfg.Accepted
-	cfg.Consumer = s.plan.consumer
+	cfg.Consumer, cfg.Logger = s.plan.consumer, s.plan.spec.cfg.policy(s.router.policy).Attach(cfg.Logger)
 	if limit := s.concurrencyLimit(); limit > 0 { // further workers would only wait
 		cfg.Workers = min(limit, defaultWorkers)
 	}

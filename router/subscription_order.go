@@ -220,6 +220,6 @@ func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
 	}
 	if receipt := delivery.ReceiptIn(msg.Context()); receipt.Keyed && receipt.OrderingKey != key {
 		h.changedKey.Store(true)
-		h.logChangedKey.Do(func() { logOrderingKeyChanged.Log(h.router.logger, h.fields()) })
+		h.logChangedKey.Do(func() { logOrderingKeyChanged.Log(h.logger, h.fields()) })
 	}
 }

@@ -1,6 +1,7 @@
 package logline
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -14,11 +15,25 @@ type Policy struct {
 	Strict   bool
 	Accepted []string // events
 
+	parent *Policy // records the risks instead; see Accepting
+
 	mu      sync.Mutex
 	started bool
 	events  []string
 	errs    []error
 }
+
+// Accepting returns a policy for one handler that also accepts events. It shares the startup of p.
+func (p *Policy) Accepting(events []string) *Policy {
+	return &Policy{Strict: p.Strict, Accepted: slices.Concat(p.Accepted, events), parent: p.root()}
+}
+
+// SharesStartup reports whether p and other record their risks together. Either may be nil.
+func (p *Policy) SharesStartup(other *Policy) bool {
+	return p != nil && other != nil && p.root() == other.root()
+}
+
+func (p *Policy) root() *Policy { return cmp.Or(p.parent, p) }
 
 // Attach returns a logger that writes to logger and carries p, which may be nil.
 func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
@@ -28,6 +43,7 @@ func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter 
 // EndStartup stops the recording. It returns the sorted events of the risks that were logged and not
 // accepted. If p is strict, it also returns an error for each line. Later calls return nothing.
 func (p *Policy) EndStartup() (events []string, errs []error) {
+	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	events, errs = p.events, p.errs
@@ -38,6 +54,7 @@ func (p *Policy) EndStartup() (events []string, errs []error) {
 
 // Started reports whether [Policy.EndStartup] has been called.
 func (p *Policy) Started() bool {
+	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.started
@@ -48,17 +65,20 @@ func (p *Policy) Failing() bool {
 	if p == nil {
 		return false
 	}
+	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.errs) > 0
 }
 
-func (p *Policy) accepts(event string) bool { return p != nil && slices.Contains(p.Accepted, event) }
+// Accepts reports whether the application has accepted event. p may be nil.
+func (p *Policy) Accepts(event string) bool { return p != nil && slices.Contains(p.Accepted, event) }
 
 func (p *Policy) record(risk Risk, fields watermill.LogFields) {
 	if p == nil {
 		return
 	}
+	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.started {

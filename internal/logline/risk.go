@@ -24,7 +24,7 @@ type Advisory line
 
 // Log writes the line with fields. During a router's startup, its [Policy] also records the risk.
 func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	if policy := policyOf(logger); !policy.accepts(l.Event) {
+	if policy := policyOf(logger); !policy.Accepts(l.Event) {
 		policy.record(l, fields)
 	}
 	Advisory(l).Log(logger, fields)
@@ -33,7 +33,7 @@ func (l Risk) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 // Log writes the line with fields.
 func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 	all := safeFields(logger, line(l).with(fields))
-	if policyOf(logger).accepts(l.Event) {
+	if policyOf(logger).Accepts(l.Event) {
 		all["accepted"] = true
 		logger.Info(l.Message, all)
 		return
@@ -70,7 +70,7 @@ func (l Risk) Err(logger watermill.LoggerAdapter, fields watermill.LogFields) er
 // Rejected reports whether the [Policy] of logger is strict and does not accept the risk.
 func (l Risk) Rejected(logger watermill.LoggerAdapter) bool {
 	policy := policyOf(logger)
-	return policy != nil && policy.Strict && !policy.accepts(l.Event)
+	return policy != nil && policy.Strict && !policy.Accepts(l.Event)
 }
 
 func (l Risk) describe(fields watermill.LogFields) error {

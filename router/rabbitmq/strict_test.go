@@ -79,6 +79,33 @@ func TestA27_DefaultDeliveryLimitNeedsTheInbox(t *testing.T) {
 	}
 }
 
+func TestSubscriberAcceptsAWarningAboutItsQueue(t *testing.T) {
+	accepts := router.SubscriberConfig{EnableInbox: router.Off, AcceptWarnings: []string{"rabbitmq_default_delivery_limit"}}
+	cfg, report := quorumConfig(t)
+	_, payment := quorumConfig(t)
+	r := strictRouter(t, "inbox_off_for_broker")
+	r.AddConsumerHandler("report", report, router.Configure(newSubscriber(t, cfg), accepts), ignore)
+	r.AddConsumerHandler("payment", payment, router.Configure(newSubscriber(t, cfg), unprotected), ignore)
+	err := startupError(t, r)
+	require.ErrorContains(t, err, `rabbitmq_default_delivery_limit (queue="`+payment)
+	require.NotContains(t, err.Error(), report)
+}
+
+func TestEveryHandlerMustAcceptASharedQueue(t *testing.T) {
+	cfg, queue := quorumConfig(t)
+	accepts := router.SubscriberConfig{AcceptWarnings: []string{"rabbitmq_queue_shared"}}
+	start := func(second router.SubscriberConfig) error {
+		r := strictRouter(t)
+		r.AddConsumerHandler("first", queue, router.Configure(newSubscriber(t, cfg), accepts), ignore)
+		r.AddConsumerHandler("second", queue, router.Configure(newSubscriber(t, cfg), second), ignore)
+		return startupError(t, r)
+	}
+	for range 20 { // Watermill starts the handlers in random order
+		require.ErrorContains(t, start(router.SubscriberConfig{}), "rabbitmq_queue_shared")
+	}
+	require.NoError(t, start(accepts))
+}
+
 // A failed startup must not use up the delivery limit that it warns of.
 func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	cfg, queue := rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()

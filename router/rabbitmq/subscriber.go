@@ -109,6 +109,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	}
 	policy := transport.PolicyIn(ctx)
 	q.riskLogger = policy.Attach(s.logger)
+	q.warnOfSharedQueue(policy)
 	if q.warnOfSettings(); policy.Failing() {
 		// The router is about to fail. Prefetched messages would move closer to the delivery limit.
 		running = true

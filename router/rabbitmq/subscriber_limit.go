@@ -88,9 +88,6 @@ func (q *subscription) warnOfSettings() {
 	if s.cfg.Consume.NoRequeueOnNack && !s.cfg.hasDeadLetterExchange() {
 		logNoDeadLetterExchange.Log(q.riskLogger, q.fields())
 	}
-	if queueOf(s.cfg.Connection.AmqpURI, q.queue).subscribe(q.ctx.Done()) > 1 {
-		logQueueShared.Log(q.riskLogger, q.fields())
-	}
 	if _, configured := s.cfg.deliveryLimit(); !configured && s.cfg.Queue.Arguments["x-queue-type"] == "quorum" && !s.cfg.hasDeadLetterExchange() {
 		logDefaultDeliveryLimit.If(q.rescue == nil || !q.rescue.Planned).Log(q.riskLogger, q.fields())
 	}

@@ -4,9 +4,11 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/ThreeDotsLabs/watermill"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/amqpurl"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // queue identifies a queue on a broker, regardless of the user or subscriber that consumes it.
@@ -28,28 +30,54 @@ func queueOf(address, name string) queue {
 	return queue{u.Host, u.Port, u.Vhost, name}
 }
 
-// consumed maps the Done channel of each subscription in this process to its queue. It is global,
-// because handlers with separate subscribers can still share a queue.
+// consumed holds the subscriptions of this process. It is global, because handlers with
+// separate subscribers can still share a queue.
 var consumed = struct {
 	sync.Mutex
-	queues map[<-chan struct{}]queue
-}{queues: map[<-chan struct{}]queue{}}
+	queues map[<-chan struct{}]queueUser // by the subscription's Done channel
+}{queues: map[<-chan struct{}]queueUser{}}
 
-// subscribe records a subscription that lasts until done is closed, and returns the queue's number
-// of subscriptions.
-func (q queue) subscribe(done <-chan struct{}) (n int) {
+// queueUser describes a subscription for warnOfSharedQueue.
+type queueUser struct {
+	queue  queue
+	policy *logline.Policy
+	logger watermill.LoggerAdapter
+	fields watermill.LogFields
+}
+
+// subscribe records a subscription that lasts until done is closed, and returns the queue's other
+// subscriptions.
+func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 	consumed.Lock()
 	defer consumed.Unlock()
-	consumed.queues[done] = q
 	for ended, other := range consumed.queues {
 		select {
 		case <-ended:
 			delete(consumed.queues, ended)
 		default:
-			if other == q {
-				n++
+			if other.queue == u.queue {
+				others = append(others, other)
 			}
 		}
 	}
-	return n
+	consumed.queues[done] = u
+	return others
+}
+
+// warnOfSharedQueue logs a warning if another subscription in this process consumes the queue.
+func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
+	own := queueUser{queueOf(q.subscriber.cfg.Connection.AmqpURI, q.queue), policy, q.riskLogger, q.fields()}
+	others := own.subscribe(q.ctx.Done())
+	if len(others) == 0 {
+		return
+	}
+	logQueueShared.Log(own.logger, own.fields)
+	// Handlers subscribe in random order, so a handler that accepts the warning must not hide it for an earlier one.
+	// That must not fail the startup of another router.
+	for _, other := range others {
+		hidden := policy.Accepts(logQueueShared.Event) && other.policy != nil && !other.policy.Accepts(logQueueShared.Event)
+		if hidden && (policy.SharesStartup(other.policy) || other.policy.Started()) {
+			logQueueShared.Log(other.logger, other.fields)
+		}
+	}
 }

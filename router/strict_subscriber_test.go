@@ -1,0 +1,124 @@
+package router_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/transport"
+)
+
+func accepting(cfg router.SubscriberConfig, events ...string) router.SubscriberConfig {
+	cfg.AcceptWarnings = events
+	return cfg
+}
+
+func TestA27_SubscriberAcceptsOnlyItsOwnWarning(t *testing.T) {
+	for event, cfg := range map[string]router.SubscriberConfig{
+		"inbox_off_for_broker":      withoutInbox,
+		"subscriber_discards_nacks": {Transport: transport.Properties{Nack: transport.NackDiscards, Ordering: transport.Unordered}},
+	} {
+		t.Run(event, func(t *testing.T) {
+			prepare := func() *bench {
+				b := newBench(t, strict())
+				b.AddConsumerHandler("report", "a", router.Configure(b.subscriber(), accepting(cfg, event)), nothing)
+				b.Router.Router.AddNoPublisherHandler("embedded", "a", router.Configure(b.subscriber(), accepting(cfg, event)), nothing)
+				return b
+			}
+			b := prepare()
+			b.AddConsumerHandler("payment", "a", router.Configure(b.subscriber(), cfg), nothing)
+			err := b.failedStartup(t)
+			require.ErrorContains(t, err, event+` (consumer="payment"`)
+			require.ErrorContains(t, err, "SubscriberConfig.AcceptWarnings")
+			require.NotRegexp(t, `consumer="(report|embedded)"`, err.Error())
+
+			b = prepare()
+			b.start(t, t.Context())
+			handled := make(chan bool, 1)
+			b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), accepting(cfg, event)), func(*message.Message) error { handled <- true; return nil })
+			require.NoError(t, b.RunHandlers(t.Context()))
+			b.publish(t, "b", "1")
+			receive(t, handled)
+			require.Equal(t, 3, b.log.Count("info", "event="+event, "accepted=true"), b.log)
+			require.False(t, b.log.Has("error"), b.log)
+			b.AddConsumerHandler("payment", "c", router.Configure(b.subscriber(), cfg), nothing)
+			require.ErrorContains(t, b.RunHandlers(t.Context()), event)
+		})
+	}
+}
+
+func TestSubscriberAcceptsAWarningAboutItsDeliveries(t *testing.T) {
+	for event, misbehave := range map[string]message.HandlerMiddleware{
+		"middleware_changes_message_id": func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				msg.UUID += "/1"
+				return next(msg)
+			}
+		},
+		"message_republished": func(next message.HandlerFunc) message.HandlerFunc { return next },
+	} {
+		t.Run(event, func(t *testing.T) {
+			b := newBench(t, strict("outbox_without_publisher"), func(c *router.Config) { c.Publisher = nil })
+			results := map[string]chan error{"accepts": make(chan error, 1), "payment": make(chan error, 1)}
+			for name, cfg := range map[string]router.SubscriberConfig{"accepts": {AcceptWarnings: []string{event}}, "payment": {}} {
+				record := func(next message.HandlerFunc) message.HandlerFunc {
+					return func(msg *message.Message) ([]*message.Message, error) {
+						produced, err := next(msg)
+						select {
+						case results[name] <- err:
+						default: // a retry
+						}
+						return produced, err
+					}
+				}
+				topic := "out"
+				if event == "message_republished" {
+					topic = name
+				}
+				b.AddHandler(name, name, router.Configure(b.subscriber(), cfg), topic, nil, func(msg *message.Message) ([]*message.Message, error) {
+					return message.Messages{message.NewMessage(msg.UUID, nil)}, nil
+				}).AddMiddleware(record, misbehave)
+			}
+			b.start(t, t.Context())
+			b.publish(t, "accepts", "1")
+			require.NoError(t, receive(t, results["accepts"]))
+			b.publish(t, "payment", "2")
+			require.ErrorContains(t, receive(t, results["payment"]), "Config.Strict rejects "+event)
+		})
+	}
+}
+
+func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
+	_, store, tables := strictTables(t)
+	for _, consumer := range []string{"mail", "sms"} {
+		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+			_, err := store.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: "1"})
+			return err
+		}))
+		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "2", Topic: "a", Error: "failed", Attempts: 1}))
+	}
+	b := newBench(t, strict(), tables, func(c *router.Config) { c.Service, c.Publisher = "shop", nil })
+	cfg := router.SubscriberConfig{AcceptWarnings: []string{"service_has_unprefixed_rows", " Backlog_Under_Former_Name "}}
+	b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), nothing)
+	b.AddConsumerHandler("sms", "a", b.subscriber(), nothing)
+	err := b.failedStartup(t)
+	require.ErrorContains(t, err, `service_has_unprefixed_rows (consumer="shop/sms"`)
+	require.ErrorContains(t, err, `backlog_under_former_name (consumer="shop/sms"`)
+	require.NotContains(t, err.Error(), "shop/mail")
+}
+
+func TestSubscriberCannotAcceptAWarningAboutTheRouter(t *testing.T) {
+	b := newBench(t, strict(), unconfirmedRoute)
+	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), router.SubscriberConfig{AcceptWarnings: []string{"watermill_amqp_no_confirms"}}), nothing)
+	require.ErrorContains(t, b.failedStartup(t), "Config.Strict rejects watermill_amqp_no_confirms")
+}
+
+func TestSubscribersAcceptWarningsIsValidated(t *testing.T) {
+	b := newBench(t)
+	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), accepting(withoutInbox, "inbox_off_for_broker", "inbox_off")), nothing)
+	require.ErrorContains(t, b.failedStartup(t), `handler "billing": SubscriberConfig.AcceptWarnings[1] "inbox_off" is not`)
+}
