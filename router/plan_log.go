@@ -114,6 +114,8 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
 		logDeadLettersHidden, nil)
 	add(p.transport.WrapsSQL && p.commitsSeparately(), logSQLWrapped, nil)
+	add(p.transport.TransientQueue, transport.LogQueueNotDurable, nil)
+	add(p.transport.Competes && spec.inFlight.parallel > 1 && spec.cfg.OrderingKey != nil, transport.LogCompetingConsumers, nil)
 	for _, line := range p.transport.Warnings {
 		add(true, line, nil)
 	}

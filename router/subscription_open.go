@@ -95,7 +95,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 		prepared: make(chan struct{}),
 	}
-	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{Interrupt: s.interrupt, OnInbox: s.serve, CannotRequeue: s.cannotRequeue, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnRecordOrder: s.offerRecordOrder, MeterProvider: g.router.cfg.MeterProvider, OnDefaultInFlight: s.noteDefaultInFlight, OnPolicy: s.offerPolicy, OnDecoder: func(d transport.Decoder) bool {
+	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{Interrupt: s.interrupt, OnInbox: s.serve, CannotRequeue: s.cannotRequeue, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnHasOrderingKey: s.hasOrderingKey, OnRecordOrder: s.offerRecordOrder, MeterProvider: g.router.cfg.MeterProvider, OnDefaultInFlight: s.noteDefaultInFlight, OnPolicy: s.offerPolicy, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {
 			return false
 		}

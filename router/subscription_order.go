@@ -171,7 +171,7 @@ func (s *subscription) limitToAckDeadline(msg *message.Message) {
 
 // offerKeyOrder implements [transport.Handshake.OnKeyOrder].
 func (s *subscription) offerKeyOrder() transport.KeyFunc {
-	if s.request.done.Load() || s.request.spec.cfg.OrderingKey == nil {
+	if !s.hasOrderingKey() {
 		return nil
 	}
 	s.keyOrders.Add(1)
@@ -182,6 +182,11 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 		}
 		return transport.UnknownKey
 	}
+}
+
+// hasOrderingKey implements [transport.Handshake.OnHasOrderingKey].
+func (s *subscription) hasOrderingKey() bool {
+	return !s.request.done.Load() && s.request.spec.cfg.OrderingKey != nil
 }
 
 // offerRecordOrder implements [transport.Handshake.OnRecordOrder].

@@ -14,6 +14,15 @@ func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
 	return noRequeue, hasExchange, r.err
 }
 
+// AMQPQueue reports whether a watermill-amqp subscriber declares a queue that is not durable, and whether
+// that queue delivers to several consumers at a time.
+func AMQPQueue(subscriber any) (transient, competing bool, err error) {
+	r := read(subscriber)
+	transient = !r.bool("config.Queue.Durable") && !r.typeAt("config.TopologyBuilder").Is(rabbitMQPackage, "ExistingTopology")
+	single := queueArgument(r, "x-single-active-consumer")
+	return transient, single.Kind() != reflect.Bool || !single.Bool(), r.err
+}
+
 // queueArgument returns an argument of a watermill-amqp subscriber's queue, or the zero Value.
 func queueArgument(r *reader, name string) reflect.Value {
 	arguments := r.kind("config.Queue.Arguments", reflect.Map)

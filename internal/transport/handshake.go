@@ -33,6 +33,8 @@ type Handshake struct {
 	OnSuspension func() (paused func() bool)
 	// OnKeyOrder is called by [OfferKeyOrder].
 	OnKeyOrder func() KeyFunc
+	// OnHasOrderingKey is called by [HasOrderingKey].
+	OnHasOrderingKey func() bool
 	// OnRecordOrder is called by [OfferRecordOrder].
 	OnRecordOrder func(source string) RecordRules
 	// MeterProvider is returned by [MeterProviderIn].

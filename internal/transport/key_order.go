@@ -23,6 +23,13 @@ func OfferKeyOrder(ctx context.Context) KeyFunc {
 	return nil
 }
 
+// HasOrderingKey reports whether the handler has ordering keys. Unlike [OfferKeyOrder], it does not oblige the subscriber
+// to keep their order.
+func HasOrderingKey(ctx context.Context) bool {
+	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
+	return h != nil && h.OnHasOrderingKey != nil && h.OnHasOrderingKey()
+}
+
 // RecordRules are a handler's settings that a subscriber of a partitioned log must obey. Both may be nil.
 type RecordRules struct {
 	// KeyOf replaces the record's key as the ordering key.

@@ -56,3 +56,22 @@ var (
 		Remedy:  "Set ConsumerGroup.",
 	}
 )
+
+var (
+	// LogQueueNotDurable is logged if Queue.Durable is false, unless the topology builder is
+	// rabbitmq.ExistingTopology.
+	LogQueueNotDurable = logline.Advisory{
+		Event:   "rabbitmq_queue_not_durable",
+		Message: "WARNING: the queue is not durable",
+		Detail:  "A broker restart deletes the queue and its messages, including those that an outbox has marked as published.",
+		Remedy:  "Use NewDurablePubSubConfig or NewDurableQueueConfig for publisher and subscriber. Replace an existing queue, because its durability cannot change.",
+	}
+	// LogCompetingConsumers is logged if the queue already has a consumer when package rabbitmq subscribes.
+	// With watermill-amqp, the router detects only the subscriptions of router.Parallel.
+	LogCompetingConsumers = logline.Advisory{
+		Event:   "rabbitmq_competing_consumers",
+		Message: "WARNING: competing consumers break the order of keys",
+		Detail:  "The handler has an OrderingKey, but its queue has several consumers, and Queue.Arguments lacks x-single-active-consumer. Messages with the same key can run concurrently.",
+		Remedy:  "Set x-single-active-consumer to true in Queue.Arguments. Replace an existing queue that was declared without it.",
+	}
+)

@@ -37,6 +37,9 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 }
 
 func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement) {
+	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil { // only advisories depend on these
+		t.TransientQueue, t.Competes = transient, competing
+	}
 	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
 	if err == nil && noRequeue && !hasExchange && s.nack.value != public.NackDeadLetters {
 		t.warn(logNoRequeue)

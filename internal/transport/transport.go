@@ -104,6 +104,10 @@ type Traits struct {
 	// closed meanwhile, it closes the new connection, which would otherwise stay open. It is nil if
 	// Disconnect is.
 	AwaitReconnect func(timeout time.Duration)
+	// TransientQueue is set if a watermill-amqp subscriber declares a queue that is not durable.
+	TransientQueue bool
+	// Competes is set if the subscriptions of a watermill-amqp subscriber receive messages concurrently.
+	Competes bool
 	// Warnings are the log lines about the subscriber's settings.
 	Warnings []logline.Risk
 	// Err reports invalid stated properties.

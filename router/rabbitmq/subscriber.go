@@ -87,7 +87,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: transport.OfferDecoder(ctx, s.reread)}
 	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
-	q.rescue = transport.OfferRescue(ctx)
+	q.rescue, q.checkConsumers = transport.OfferRescue(ctx), transport.HasOrderingKey(ctx)
 	if !s.sized {
 		transport.ReportDefaultInFlight(ctx)
 	}
@@ -320,6 +320,8 @@ type subscription struct {
 	keyOf transport.KeyFunc // nil unless the subscription orders by key
 	lanes transport.Lanes   // outlives a consumer, as its running handlers do
 	sole  soleConsumer
+
+	checkConsumers bool // see warnOfCompetingConsumers
 
 	narrow          int  // messages still to be fetched one at a time; see isolate
 	keepsUnreadable bool // the router accepts messages that the marshaler cannot decode

@@ -62,6 +62,7 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	if err := s.declare(ctx, q.connection, q.topic, q.queue); err != nil {
 		return nil, err
 	}
+	q.warnOfCompetingConsumers(ctx)
 	channel, err := q.connection.channel(ctx)
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
 // A quorum queue drops a message that has been returned to it more often than its delivery limit.
@@ -85,6 +86,9 @@ func deliveryCount(d amqp.Delivery) int64 {
 // warnOfSettings logs the queue settings that can drop or reorder messages.
 func (q *subscription) warnOfSettings() {
 	s := q.subscriber
+	if !s.cfg.Queue.Durable && s.cfg.declaresQueue() {
+		transport.LogQueueNotDurable.Log(q.riskLogger, q.fields())
+	}
 	if s.cfg.Consume.NoRequeueOnNack && !s.cfg.hasDeadLetterExchange() {
 		logNoDeadLetterExchange.Log(q.riskLogger, q.fields())
 	}

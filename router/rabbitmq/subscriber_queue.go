@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"context"
 	"slices"
 	"sync"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/amqpurl"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
 
 // queue identifies a queue on a broker, regardless of the user or subscriber that consumes it.
@@ -79,5 +81,26 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 		if hidden && (policy.SharesStartup(other.policy) || other.policy.Started()) {
 			logQueueShared.Log(other.logger, other.fields)
 		}
+	}
+}
+
+// warnOfCompetingConsumers logs a warning if another consumer can break the order of the handler's keys. It
+// checks only before the first consumer, because the broker can still count the consumer of a lost connection.
+//
+// It uses a separate channel and ignores errors, so that the check cannot fail the subscription.
+func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
+	if !q.checkConsumers || q.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
+		return
+	}
+	q.checkConsumers = false
+	channel, err := q.connection.channel(ctx)
+	if err != nil {
+		return
+	}
+	defer q.connection.bound()()
+	state, err := channel.QueueDeclarePassive(q.queue, false, false, false, false, nil)
+	_ = channel.Close()
+	if err == nil && state.Consumers > 0 {
+		transport.LogCompetingConsumers.Log(q.riskLogger, q.fields().Add(watermill.LogFields{"consumers": state.Consumers + 1}))
 	}
 }

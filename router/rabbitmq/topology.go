@@ -25,6 +25,15 @@ func (s *Subscriber) buildTopology(channel *amqp.Channel, topic, queue, exchange
 	return s.cfg.TopologyBuilder.BuildTopology(channel, queue, exchange, s.cfg.Config, s.logger)
 }
 
+// declaresQueue reports whether the queue's settings can reach the broker.
+func (c SubscriberConfig) declaresQueue() bool {
+	switch c.TopologyBuilder.(type) {
+	case ExistingTopology, *ExistingTopology:
+		return false
+	}
+	return true
+}
+
 // ExistingTopology is a topology builder that declares nothing. Use it if the exchanges, queues and
 // bindings are managed outside the application.
 type ExistingTopology struct{}
