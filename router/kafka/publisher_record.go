@@ -22,6 +22,7 @@ type publication struct {
 	record kgo.Record
 	next   *publication // the call's next message with the same key
 	alone  bool         // whether the record must have a separate batch
+	resent bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
 	err    error
 
 	// These fields describe the latest attempt.
@@ -163,6 +164,11 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		// The topic was deleted or recreated. Purging it from the client would reuse sequence numbers, and
 		// Kafka could then discard new records as duplicates.
 		p.replaceClient(pub.client, err)
+	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() != nil && !pub.resent:
+		// The client counts these errors until the partition's next success. After earlier failures, a single
+		// response from before the topic was recreated therefore fails the record.
+		pub.resent = true
+		return true
 	default:
 		// The client never repeats a request for a producer ID that Kafka has denied.
 		ctx, cancel := context.WithDeadline(pub.msg.Context(), pub.deadline)

@@ -364,6 +364,23 @@ func TestC15_PublisherRecoversWhenATopicIsRecreated(t *testing.T) {
 	}
 }
 
+// The client counts a partition's unknown-topic errors until its next success. An outdated response can
+// arrive after the topic has returned.
+func TestC15_OneUnknownTopicErrorDoesNotFailAMessage(t *testing.T) {
+	t.Parallel()
+	topic := kafkatest.NewFake(t, 1)
+	p := pubOpen(t, topic, kafka.PublisherConfig{Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.UnknownTopicRetries(1)}})
+	unknown := kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.UnknownTopicOrPartition, Count: -1}
+	fault := topic.Fake.Fault(unknown)
+	require.ErrorIs(t, p.Publish(topic.Name, pubMessages("missing")...), kerr.UnknownTopicOrPartition)
+	fault.Remove()
+
+	unknown.Count = 1
+	topic.Fake.Fault(unknown)
+	require.NoError(t, p.Publish(topic.Name, pubMessages("1")...))
+	pubRequire(t, topic, "1")
+}
+
 func TestC15_PublisherRecoversWhenAPermissionIsGranted(t *testing.T) {
 	t.Parallel()
 	for key, denial := range map[kmsg.Key]*kerr.Error{
