@@ -53,6 +53,7 @@ type Dialect struct {
 	//   - pause.sql: pausing consumers and outbox topics
 	//   - inbox_cancel.sql, outbox_cancel.sql: canceling, rescheduling and republishing messages
 	//   - inbox_erase.sql, outbox_erase.sql: erasing message data
+	//   - inbox_forget.sql: deleting the inbox rows of one consumer; requires purge.sql
 	//   - recurring.sql: the progress of recurring messages
 	//   - recurring_definitions.sql: detecting changes to recurring messages
 	//   - activity.sql: message counts per minute

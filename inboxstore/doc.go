@@ -41,6 +41,7 @@
 //     [Store.DiscardDead].
 //   - Pause a consumer: [Store.Pause], [Store.Resume], [Store.Pauses].
 //   - Erase the data of a message or a tenant: [Store.Erase].
+//   - Handle processed messages again, to rebuild a projection: [Store.ForgetProcessed].
 //   - Delete old rows: [Store.Purge].
 //   - Monitor the inbox: [Store.Check], [Store.Stored], [Store.Backlog], [Store.Observe].
 //

@@ -61,6 +61,7 @@ type Memory struct {
 	changes []*memoryChange
 
 	subscribed listeners
+	observers  observers
 	pauses     pauses.Memory
 	splitting  sync.Map // the consumers that memoryParts has marked
 	copyReader
@@ -146,6 +147,9 @@ func (m *Memory) lifecycle() lifecycle { return m }
 // Observe is like [Store.Observe], but covers only the names that the consumers function returns
 // and the paused consumers.
 func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
+	if m != nil {
+		defer m.observers.addUntil(&stop, consumers)
+	}
 	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
 }
 

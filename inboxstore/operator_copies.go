@@ -184,12 +184,17 @@ func (s *Store) readCopies(ctx context.Context, tx optional.Tx, consumer, id str
 	if err != nil {
 		return nil, err
 	}
+	renames, err := s.readRenames(ctx)
+	return rows.copiesOf(consumer, id, renames), err
+}
+
+func (s *Store) readRenames(ctx context.Context) (renameTimes, error) {
 	markers, err := s.facts(ctx, rowformat.RenameMarker)
 	renames := renameTimes{}
 	for _, marker := range markers {
 		renames[marker.Consumer] = marker.at
 	}
-	return rows.copiesOf(consumer, id, renames), err
+	return renames, err
 }
 
 // stateIfUnclaimed returns the state that the message has without the leases of the selected rows.

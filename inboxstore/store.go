@@ -39,6 +39,7 @@ type Store struct {
 	configErr   error
 	stored      queues
 	subscribed  listeners
+	observers   observers
 	pollers     pollers
 	lookups     lookupGroups
 	formerNames sync.Map // consumer to former name, while rows with that name remain
@@ -259,14 +260,16 @@ func load(d dialect.Dialect) (dialect.Queries, error) {
 	return all, errors.Join(errs...)
 }
 
-// optionalFeatures holds the features that need the tables of migration 3.
+// optionalFeatures holds the features that need the tables of migration 3 or later.
 type optionalFeatures struct {
 	history *activity.History
+	routers *activity.Routers
 	states  *msgstate.Reader
 
 	pauses  *pauses.Table
 	cancel  *optional.Feature
 	erase   *optional.Feature
+	forget  *optional.Feature
 	grace   *optional.Feature
 	sweeper *optional.Sweeper
 }
@@ -274,11 +277,13 @@ type optionalFeatures struct {
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 	return optionalFeatures{
 		history: activity.NewHistory(work, optional.Inbox),
+		routers: activity.NewRouters(work),
 		states:  msgstate.NewReader(work, optional.Inbox),
 
 		pauses:  pauses.NewTable(work, optional.Inbox),
 		cancel:  optional.New(work, "inbox_cancel.sql"),
 		erase:   optional.New(work, "inbox_erase.sql"),
+		forget:  optional.New(work, "inbox_forget.sql"),
 		grace:   optional.New(work, "failures.sql"),
 		sweeper: new(optional.Sweeper),
 	}

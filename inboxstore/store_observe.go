@@ -36,8 +36,12 @@ const maxObserved = 100
 // database is unavailable, the gauges report no values and collection is not blocked.
 //
 // Until stop is called, Observe also saves the activity counts that the console shows, for the
-// handlers of this process. It writes them every 10 seconds if there are any.
+// handlers of this process. It writes them every 10 seconds if there are any. During that time,
+// [Store.ForgetProcessed] treats the names that consumers returns as live.
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
+	if s != nil {
+		defer s.observers.addUntil(&stop, consumers)
+	}
 	defer s.recordActivityUntil(&stop)
 	return observe(provider, func(ctx context.Context) ([]string, error) {
 		own := named(consumers)

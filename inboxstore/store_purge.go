@@ -146,6 +146,11 @@ func (s *Store) purgeProcessed(ctx context.Context, c *purge.Chunk) (int64, erro
 	if err != nil || len(keys) == 0 {
 		return 0, err
 	}
+	return int64(len(keys)), s.deleteRelated(ctx, messageList(keys))
+}
+
+// messageList returns a JSON array of {consumer, id}.
+func messageList(keys []inbox.Key) string {
 	type wireMessage struct {
 		Consumer string `json:"consumer"`
 		ID       string `json:"id"`
@@ -154,11 +159,8 @@ func (s *Store) purgeProcessed(ctx context.Context, c *purge.Chunk) (int64, erro
 	for i, key := range keys {
 		gone[i] = wireMessage{key.Consumer, key.MessageID}
 	}
-	list, err := json.Marshal(gone)
-	if err != nil {
-		return 0, err
-	}
-	return int64(len(keys)), s.deleteRelated(ctx, string(list))
+	list, _ := json.Marshal(gone) // cannot fail for strings
+	return string(list)
 }
 
 // deleteInboxRows deletes a chunk of inbox rows and returns their keys. It also disables table scans

@@ -61,12 +61,13 @@ type InboxHarness struct {
 //
 // Inbox also tests each of these optional interfaces that the store implements: [Burier], [Purger],
 // [Seer], [Checker], [Batcher], [DeadLetters] and [middleware.SharedStore]. A store that implements
-// DeadLetters must also implement Purger.
+// DeadLetters must also implement Purger. Its method ForgetProcessed is tested if it has one.
 func Inbox(t *testing.T, h InboxHarness) {
 	_, probe := h.New(t)
 	_, batches := probe.(Batcher)
 	_, shared := probe.(middleware.SharedStore)
 	_, operated := probe.(DeadLetters)
+	_, forgets := probe.(forgetter)
 	tests := []struct {
 		name string
 		when bool
@@ -122,6 +123,7 @@ func Inbox(t *testing.T, h InboxHarness) {
 		{"A16_JoinedRowIsTheOwners", h.Features.SQL, joined},
 		{"A18_PurgesByAgeInChunks", true, purge},
 		{"A18_PurgeSparesWhatIsUnderWay", !h.Features.SingleConnection && !h.Features.SingleWriter, purgeUnderWay},
+		{"F9_ForgottenMessagesAreHandledAgain", forgets && operated, forgotten},
 		{"D6_TextFromOutsideIsOnlyText", true, hostileText},
 		{"A14_CheckAcceptsMigratedTables", true, check},
 	}

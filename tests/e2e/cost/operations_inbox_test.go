@@ -199,6 +199,22 @@ var inboxOperations = []operation{
 		f.postpone(fromBroker(ctx), key, "")
 		equal(1, must(f.in.Erase(ctx, inbox.Erasure{Tenant: key.Tenant})).Canceled)
 	}},
+	{"inbox: forget a consumer", func(ctx context.Context, f *fixture) {
+		o := owner{"projection", "views"} // sorts between the other consumers
+		f.insert(kind{state: "done", due: past}, o, f.id(), "FROM numbers WHERE i = 1")
+		f.transaction(ctx, func(ctx context.Context) {
+			must(f.in.TryBegin(ctx, inbox.Key{Consumer: o.consumer, MessageID: f.id()}))
+		})
+		must(f.in.Pause(ctx, inbox.Pause{Name: o.consumer}))
+		f.exec("UPDATE inbox_schema_pauses SET paused_at = " + f.time("-60"))
+		equal(2, must(f.in.ForgetProcessed(ctx, o.consumer, nil)))
+		must(f.in.Resume(ctx, o.consumer))
+	}},
+	{"inbox: read a chunk to forget", func(ctx context.Context, f *fixture) {
+		for _, after := range []string{"", subject.topic + "-processed-"} {
+			f.statement(ctx, "inbox_forget.sql page", subject.consumer, after, page, subject.consumer+rowformat.OriginalSuffix(1))
+		}
+	}},
 	{"inbox: pause", func(ctx context.Context, f *fixture) {
 		equal(true, must(f.in.Pause(ctx, inbox.Pause{Name: idle.consumer})))
 		equal(true, must(f.in.Resume(ctx, idle.consumer)))

@@ -1,0 +1,343 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// forgetChunk is the number of inbox rows that one transaction of ForgetProcessed examines.
+const forgetChunk = 1000
+
+// ForgetProcessed deletes the deduplication records of a consumer's processed messages, so that the
+// consumer handles them again when they are redelivered. Use it to rebuild a projection: pause or stop
+// the consumer, call ForgetProcessed, empty the projection, and then rewind the broker.
+//
+// It returns the number of forgotten messages, also with an error. It works in chunks, each in its own
+// transaction, so ctx must not carry one. If progress is not nil, it receives the running total after
+// each chunk. After an error, call ForgetProcessed again before you rewind the broker.
+//
+// A processed message loses its ID, its idempotency key, its failure count and its stored copies.
+// Other messages are not changed:
+//   - Canceled and erased messages are still skipped. [Store.Erase] does not mark a processed message
+//     that the inbox never stored, so that message is forgotten.
+//   - Pending, retrying and dead messages stay stored. A dead hook does not run again.
+//   - A discarded message has no record, so its redelivery is handled.
+//
+// ForgetProcessed returns [ErrConsumerRunning] if the consumer is live and not paused, and checks that
+// before each chunk. A consumer is live while a router with this store runs it, and for 25 seconds
+// after the heartbeat of any other router. If the heartbeats are unavailable, it must be paused.
+//
+// ForgetProcessed waits until a pause is 5 seconds old, and then for the transactions of running
+// handlers. On PostgreSQL, that includes the handlers of other consumers. It returns [inbox.ErrInFlight]
+// if that wait times out, or if a message of the consumer is leased.
+//
+// A consumer that has gained or lost a service prefix may also skip the messages that it processed
+// under its former name. That name may belong to another service, so its records are not deleted.
+// If any remain, ForgetProcessed finishes its work and returns an error that names the former consumer.
+//
+// It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks privileges
+// on its tables.
+func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (int64, error) {
+	if err := checkForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
+		return 0, err
+	}
+	f := &forgetter{store: s, consumer: consumer, progress: progress}
+	err := f.run(ctx)
+	if s.work.Class(err) == dialect.LockTimeout {
+		err = errStillHandling
+	}
+	return f.total, wrapForget(consumer, err)
+}
+
+// forgetter is one call of [Store.ForgetProcessed].
+type forgetter struct {
+	store    *Store
+	consumer string
+	progress func(int64)
+	total    int64
+}
+
+func (f *forgetter) run(ctx context.Context) error {
+	renames, err := f.readRenames(ctx)
+	if err != nil {
+		return err
+	}
+	guard := f.store.forgetGuard(f.consumer)
+	if err := guard.check(ctx); err != nil {
+		return err
+	}
+	if err := f.checkSuccessors(ctx, renames); err != nil {
+		return err
+	}
+	if err := f.deleteAll(ctx, guard); err != nil {
+		return err
+	}
+	// A process without a heartbeat, or one that ignores pauses, shows only in the rows that it writes.
+	if err := f.awaitWriters(ctx); err != nil {
+		return err
+	}
+	if found, err := f.hasRecord(ctx, f.consumer, func(forgetRow) bool { return true }); err != nil {
+		return err
+	} else if found {
+		return errProcessedMeanwhile
+	}
+	if err := guard.check(ctx); err != nil {
+		return err
+	}
+	return f.checkFormerNames(ctx, renames)
+}
+
+func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
+	if err := f.awaitWriters(ctx); err != nil {
+		return err
+	}
+	pace, leased := purge.NewPace(f.store.work), false
+	for after, more := "", true; more; {
+		if err := guard.check(ctx); err != nil {
+			return err
+		}
+		var page forgetPage
+		var err error
+		more = pace.Do(ctx, func() bool {
+			page, err = f.deleteChunk(ctx, after)
+			return page.more
+		})
+		if err != nil {
+			return err
+		}
+		after, leased, f.total = page.last, leased || page.leased, f.total+int64(len(page.rows))
+		if f.progress != nil {
+			f.progress(f.total)
+		}
+	}
+	if leased {
+		return errStillHandling
+	}
+	return nil
+}
+
+// forgetRow is the inbox row of a processed message.
+type forgetRow struct {
+	id               string
+	at               time.Time
+	stored, original int64 // the rows that can carry its mark, or 0
+}
+
+// forgetPage is the result of reading one chunk of inbox rows.
+type forgetPage struct {
+	rows   []forgetRow // the processed messages that are neither canceled nor erased
+	last   string      // the greatest message ID that was read
+	more   bool
+	leased bool // a message is running under a lease
+}
+
+// forgetTx runs the statements of inbox_cancel.sql and inbox_forget.sql in one transaction.
+type forgetTx struct{ cancel, forget optional.Tx }
+
+func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forgetTx) error) error {
+	s := f.store
+	return s.optional.cancel.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
+		if err := cancel.Require(ctx); err != nil { // without the marks, canceled messages would look processed
+			return err
+		}
+		return s.optional.forget.Do(ctx, func(ctx context.Context, forget optional.Tx) error {
+			return s.withLockWait(ctx, cancel, s.lockWait, func() error { return fn(ctx, forgetTx{cancel, forget}) })
+		})
+	}, uow.At(sql.LevelReadCommitted))
+}
+
+func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetPage, err error) {
+	err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
+		if page, err = tx.readPage(ctx, f.consumer, after); err != nil || len(page.rows) == 0 {
+			return err
+		}
+		var keys []inbox.Key
+		var seqs []int64
+		for _, row := range page.rows {
+			if keys = append(keys, inbox.Key{Consumer: f.consumer, MessageID: row.id}); row.stored != 0 {
+				seqs = append(seqs, row.stored)
+			}
+		}
+		// A remaining copy could be erased later, and its mark would have no inbox row.
+		if len(seqs) > 0 {
+			if _, err := tx.forget.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
+				return err
+			}
+		}
+		list := messageList(keys)
+		if _, err := tx.forget.Exec(ctx, "delete_inbox", list); err != nil {
+			return err
+		}
+		return f.store.deleteRelated(ctx, list)
+	})
+	return page, err
+}
+
+// readPage reads the consumer's inbox rows that follow the message ID after.
+func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
+	read := 0
+	args := []any{consumer, after, forgetChunk, consumer + rowformat.OriginalSuffix(1)}
+	err = tx.forget.Each(ctx, "page", args, func(rows uow.Rows) error {
+		var row forgetRow
+		var state string
+		var at storage.Time
+		var leased int
+		if err := rows.Scan(&row.id, &state, &at, &leased, &row.stored, &row.original); err != nil {
+			return err
+		}
+		read++
+		row.at, page.last, page.leased = at.UTC(), max(page.last, row.id), page.leased || leased == 1
+		if state == stateProcessed {
+			page.rows = append(page.rows, row)
+		}
+		return nil
+	})
+	if err != nil {
+		return page, err
+	}
+	marked, err := tx.lockMarked(ctx, page.rows)
+	page.rows = slices.DeleteFunc(page.rows, func(row forgetRow) bool { return marked[row.stored] || marked[row.original] })
+	page.more = read == forgetChunk
+	return page, err
+}
+
+// lockMarked locks the stored rows of the messages, which excludes a concurrent erasure. It returns the
+// numbers of those that are canceled or erased.
+func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[int64]bool, error) {
+	var seqs []int64
+	for _, m := range messages {
+		seqs = append(seqs, m.stored, m.original)
+	}
+	if seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return seq == 0 }); len(seqs) == 0 {
+		return nil, nil
+	}
+	args, marked := []any{seqList(seqs...)}, map[int64]bool{}
+	if tx.forget.Has("lock_stored") {
+		if err := tx.forget.Each(ctx, "lock_stored", args, func(uow.Rows) error { return nil }); err != nil {
+			return nil, err
+		}
+	}
+	return marked, tx.cancel.Each(ctx, "marks", args, func(rows uow.Rows) error {
+		var seq, erased int64
+		var canceled storage.Time
+		err := rows.Scan(&seq, &canceled, &erased)
+		marked[seq] = erased == 1 || !canceled.UTC().IsZero()
+		return err
+	})
+}
+
+// hasRecord reports whether ForgetProcessed would delete a matching row of the consumer.
+func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
+	pace := purge.NewPace(f.store.work)
+	for after, more := "", true; more; {
+		more = pace.Do(ctx, func() bool {
+			var page forgetPage
+			err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
+				page, err = tx.readPage(ctx, consumer, after)
+				return err
+			})
+			after, found = page.last, slices.ContainsFunc(page.rows, match)
+			return err == nil && !found && page.more
+		})
+	}
+	return found, err
+}
+
+// awaitWriters waits for the transactions that may hold an uncommitted inbox row. It ignores those that
+// start later.
+func (f *forgetter) awaitWriters(ctx context.Context) error {
+	var earlier []string
+	return awaitHandlers(ctx, func() (running bool, err error) {
+		var open []string
+		err = f.store.optional.forget.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			if open = nil; !tx.Has("writers") {
+				return nil
+			}
+			return tx.Each(ctx, "writers", nil, func(rows uow.Rows) error {
+				var id string
+				err := rows.Scan(&id)
+				if earlier == nil || slices.Contains(earlier, id) {
+					open = append(open, id)
+				}
+				return err
+			})
+		}, uow.ReadOnly())
+		earlier = open
+		return len(open) > 0, err
+	})
+}
+
+func (f *forgetter) readRenames(ctx context.Context) (renames renameTimes, err error) {
+	s := f.store
+	if !s.has("find_message") {
+		return nil, fmt.Errorf("dialect %s needs find.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	}
+	err = f.transact(ctx, func(ctx context.Context, _ forgetTx) (err error) { // also reports missing tables before any wait
+		renames, err = s.readRenames(ctx)
+		return err
+	})
+	return renames, err
+}
+
+// hasFormerRecord reports whether a record of the name former may make consumer skip a message.
+func (f *forgetter) hasFormerRecord(ctx context.Context, renames renameTimes, consumer, former string) (bool, error) {
+	isFormer := func(row forgetRow) bool {
+		return renames.isFormer(consumer, fact{Finding: inbox.Finding{Consumer: former}, at: row.at})
+	}
+	if !isFormer(forgetRow{}) { // not even the oldest possible row would count
+		return false, nil
+	}
+	return f.hasRecord(ctx, former, isFormer)
+}
+
+// checkSuccessors fails if a running consumer may have had the forgotten name, and still needs its records.
+func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) error {
+	for successor := range renames {
+		found, err := f.hasFormerRecord(ctx, renames, successor, f.consumer)
+		if err == nil && found {
+			if err = f.store.forgetGuard(successor).check(ctx); err != nil {
+				err = fmt.Errorf("consumer %q may have had this name before, and still use its records: %w", successor, err)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkFormerNames fails if the consumer may still skip messages because of a former name. The database
+// does not record that name, so each name that differs by a service prefix is examined.
+func (f *forgetter) checkFormerNames(ctx context.Context, renames renameTimes) error {
+	var names []string
+	for _, rest, found := strings.Cut(f.consumer, "/"); found; _, rest, found = strings.Cut(rest, "/") {
+		names = append(names, rest)
+	}
+	for name := range renames {
+		if strings.HasSuffix(name, "/"+f.consumer) {
+			names = append(names, name)
+		}
+	}
+	for _, former := range names {
+		if found, err := f.hasFormerRecord(ctx, renames, f.consumer, former); err != nil {
+			return err
+		} else if found {
+			return fmt.Errorf("its own records are deleted, but without Config.NewService it also skips the messages that %[1]q processed before it; "+
+				"if %[1]q is its former name, forget that consumer too, and if it belongs to another service, set NewService", former)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,177 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// This file decides when Store and Memory may forget a consumer's messages. A handler that commits
+// meanwhile would make the rebuild skip or repeat its message.
+
+// ErrConsumerRunning is returned by [Store.ForgetProcessed] if the consumer may be handling messages.
+// Pause the consumer and try again.
+var ErrConsumerRunning = errors.New("the consumer may be running")
+
+var (
+	errProcessedMeanwhile = fmt.Errorf("%w: it has processed a message in the meantime; stop all its processes and try again", ErrConsumerRunning)
+	errStillHandling      = fmt.Errorf("a handler or another transaction has not finished; try again when it has, or when its lease has expired: %w", inbox.ErrInFlight)
+)
+
+const (
+	// pauseDelay is the time after which no handler of a paused consumer starts.
+	pauseDelay = 5 * time.Second
+	// handlerWait limits the wait for the transactions of running handlers.
+	handlerWait = time.Minute
+)
+
+// checkForget returns the store's error, if there is one, or else the error for an invalid argument.
+func checkForget(ctx context.Context, storeErr error, work *uow.UnitOfWork, consumer string) error {
+	switch err := checkPause(storeErr, consumer); {
+	case err != nil:
+		return err
+	case rowformat.IsDeadHookConsumer(consumer):
+		return wrapForget(consumer, errors.New("the records of dead hooks cannot be forgotten; use the name from the handler's plan in the log"))
+	case optional.InTransaction(ctx, work):
+		return wrapForget(consumer, errors.New("the context carries a transaction, but each chunk needs its own; call ForgetProcessed outside handlers and UnitOfWork.Do"))
+	}
+	return nil
+}
+
+func wrapForget(consumer string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("inboxstore: forget consumer %q: %w", consumer, err)
+}
+
+// forgetGuard checks that a consumer starts no handler.
+type forgetGuard struct {
+	consumer   string
+	pauses     pauses.Source
+	observers  *observers
+	now        func(context.Context) (time.Time, error) // the clock of the pauses
+	heartbeats func(context.Context) ([]activity.Heartbeat, error)
+
+	settled time.Time // the start of the pause that has reached all routers, or zero
+}
+
+func (s *Store) forgetGuard(consumer string) *forgetGuard {
+	return &forgetGuard{consumer: consumer, pauses: s.optional.pauses, observers: &s.observers, now: s.now, heartbeats: s.optional.routers.Read}
+}
+
+// now reads the database's clock.
+func (s *Store) now(ctx context.Context) (time.Time, error) {
+	if !s.purgeSQL.Has("clock") {
+		return time.Time{}, fmt.Errorf("dialect %s needs purge.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	}
+	var micros int64
+	err := s.read(ctx, func(ctx context.Context) error { return s.purgeSQL.Row(ctx, "clock", nil, &micros) })
+	return time.UnixMicro(micros), err
+}
+
+// check returns [ErrConsumerRunning] unless the consumer is paused or not live. It waits until a new
+// pause has reached all routers.
+func (g *forgetGuard) check(ctx context.Context) error {
+	for {
+		list, err := g.pauses.Pauses(ctx)
+		if err != nil {
+			return err
+		}
+		since, paused := pausedSince(list, g.consumer)
+		switch {
+		case !paused && !g.settled.IsZero():
+			return fmt.Errorf("%w: it was resumed; pause it and try again", ErrConsumerRunning)
+		case !paused:
+			return g.requireStopped(ctx)
+		case since.Equal(g.settled):
+			return nil
+		}
+		now, err := g.now(ctx)
+		if err != nil {
+			return err
+		}
+		if !timeutil.Sleep(ctx, min(pauseDelay, pauseDelay-now.Sub(since))) {
+			return ctx.Err()
+		}
+		g.settled = since
+	}
+}
+
+func (g *forgetGuard) requireStopped(ctx context.Context) error {
+	if g.observers.include(g.consumer) {
+		return fmt.Errorf("%w: this process runs it; pause it, or close its router", ErrConsumerRunning)
+	}
+	if g.heartbeats == nil {
+		return nil
+	}
+	list, err := g.heartbeats(ctx)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return fmt.Errorf("%w: the heartbeats of migration 6 are unavailable, so pause it even if it has stopped", ErrConsumerRunning)
+	}
+	for _, h := range list {
+		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
+			return fmt.Errorf("%w: host %q reported it %s ago; pause it, or stop it and wait %s", ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.Expiry)
+		}
+	}
+	return err
+}
+
+// awaitHandlers polls until running returns false, for at most handlerWait.
+func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
+	deadline := time.Now().Add(handlerWait)
+	for delay := time.Millisecond; ; delay = min(2*delay, pauses.Tick) {
+		switch busy, err := running(); {
+		case err != nil || !busy:
+			return err
+		case time.Now().After(deadline):
+			return errStillHandling
+		case !timeutil.Sleep(ctx, delay):
+			return ctx.Err()
+		}
+	}
+}
+
+// observers holds the consumers arguments of the Observe calls that have not stopped. They identify the
+// consumers that run in this process, which have no heartbeat in their first seconds or on Memory. The
+// zero value is ready to use.
+type observers struct {
+	mu    sync.Mutex
+	funcs map[*func() []string]bool
+}
+
+// addUntil registers consumers until *stop is called.
+func (o *observers) addUntil(stop *func(), consumers func() []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.funcs == nil {
+		o.funcs = map[*func() []string]bool{}
+	}
+	o.funcs[&consumers] = true
+	inner := *stop
+	*stop = func() {
+		inner()
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		delete(o.funcs, &consumers)
+	}
+}
+
+func (o *observers) include(consumer string) bool {
+	o.mu.Lock()
+	funcs := slices.Collect(maps.Keys(o.funcs))
+	o.mu.Unlock()
+	return slices.ContainsFunc(funcs, func(f *func() []string) bool { return slices.Contains(named(*f), consumer) })
+}
