@@ -24,6 +24,7 @@ var controls = []control{
 	{"erase by id", inTurn((*machine).eraseAndCorrect, (*machine).eraseByID)},
 	{"erase by tenant", inTurn((*machine).eraseInHandler, (*machine).eraseByTenant)},
 	{"dry run", (*machine).dryRun},
+	{"forget", (*machine).forget},
 }
 
 // inTurn returns a control that runs two operations as consecutive steps.

@@ -132,7 +132,7 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 		return fmt.Errorf("erased: the result is %+v after a dry run with %+v, for %d unfinished messages", result, predicted, owed)
 	}
 	for _, r := range selected {
-		switch {
+		switch r.retained = true; {
 		case r.canceled || !m.last.stored(r.id):
 			continue
 		case m.last.queued(r.id):

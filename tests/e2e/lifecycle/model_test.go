@@ -11,6 +11,8 @@ type model struct {
 	handled map[identity]bool
 	// covered has the ids and keys that ever had an effect or are stored under the former consumer name. They may be skipped.
 	covered map[identity]bool
+	// withdrawn has the entries of handled that a cancellation or an erasure has added. Forgetting retains them.
+	withdrawn map[identity]bool
 	// compensated has the ids and keys for which the dead hook must not have another effect.
 	compensated map[identity]bool
 	overlapped  bool         // the current step has concurrent operations
@@ -47,6 +49,7 @@ type record struct {
 	timed      bool // Accept or Reschedule has set its due time, which then decides its order among a broker's messages
 	canceled   bool // by Cancel or Erase, since the last purge
 	erased     bool // canceled by Erase, so a redelivery must not store its data again
+	retained   bool // canceled, erased or stranded at any time, so it may be skipped after its consumer is forgotten
 	position   span // when it joined the queue of its ordering key
 
 	viaBroker, viaAccept, replayed, givenUp bool // at any time
@@ -131,19 +134,22 @@ func (m *model) purge() {
 		r.canceled, r.erased = false, false
 	}
 	clear(m.handled)
+	clear(m.withdrawn)
 }
 
 // cancel withdraws a message. Its id stays in use, and so does its idempotency key, unless a middleware has yet to compute it.
 func (m *model) cancel(r *record) {
 	if r.keyKnown && len(r.bodies) == 1 {
-		m.handled[m.key(r, r.bodies[0])] = true
+		m.withdraw(m.key(r, r.bodies[0]))
 	}
-	m.handled[m.id(r)], r.canceled, r.touched = true, true, true
+	m.withdraw(m.id(r))
+	r.canceled, r.touched = true, true
 	m.strand(r)
 }
 
 // strand ends the inbox's obligation for a message and its duplicates, as when it is left under the former consumer name.
 func (m *model) strand(r *record) {
+	r.retained = true
 	m.covered[m.id(r)] = true
 	for _, b := range r.bodies {
 		m.covered[m.key(r, b)] = true

@@ -40,6 +40,7 @@ type inboxStore interface {
 	DiscardDead(context.Context, ...int64) (inboxstore.Changed, error)
 	EditDead(context.Context, int64, inboxstore.Edit) (inboxstore.Changed, error)
 	ReadEdited(context.Context, int64) (inboxstore.EditedRow, error)
+	ForgetProcessed(context.Context, string, func(int64)) (int64, error)
 	controlledStore
 }
 

@@ -15,7 +15,8 @@ import (
 
 // eraseDead erases a dead message. Its id stays in use, but its death has freed its idempotency key.
 func (m *model) eraseDead(r *record) {
-	m.handled[m.id(r)], m.covered[m.id(r)], r.canceled, r.touched = true, true, true, true
+	m.withdraw(m.id(r))
+	m.covered[m.id(r)], r.canceled, r.touched = true, true, true
 	r.close()
 }
 
@@ -121,6 +122,7 @@ func (m *machine) eraseInHandler(t *rapid.T) call {
 		if r.effects == 0 { // it is paused or blocked
 			return nil
 		}
+		r.retained = true
 		m.counts["erase in the handler"]++
 		if found := m.findings(r); len(found) != 1 || found[0].State != inbox.StateHandled {
 			return fmt.Errorf("erased: %s has erased itself, and its state is %v", r.id, found)
