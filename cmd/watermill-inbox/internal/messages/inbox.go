@@ -34,7 +34,7 @@ seconds by default. The messages of a paused consumer wait until it is resumed.`
 		"inbox retry --consumer billing", "Retry a consumer's retrying messages now",
 		"inbox pause billing", "Stop a consumer on every replica",
 	)
-	cmd.AddCommand(inboxListCommand(app), inboxShowCommand(app), inboxReplayCommand(app), inboxEditCommand(app), inboxDiscardCommand(app), inboxRetryCommand(app), inboxGiveUpCommand(app), inboxPurgeCommand(app))
+	cmd.AddCommand(inboxListCommand(app), inboxShowCommand(app), inboxReplayCommand(app), inboxEditCommand(app), inboxDiscardCommand(app), inboxRetryCommand(app), inboxGiveUpCommand(app), inboxPurgeCommand(app), inboxForgetCommand(app))
 	cmd.AddCommand(pauseCommand(app, inboxBox), resumeCommand(app, inboxBox), cancelCommand(app, inboxBox), rescheduleCommand(app, inboxBox))
 	return cmd
 }

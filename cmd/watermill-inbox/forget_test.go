@@ -1,0 +1,36 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+)
+
+func TestF9_Forget(t *testing.T) {
+	e := migrated(t)
+	e["USER"] = "alice"
+	e.exec(t, `INSERT INTO inbox_messages (consumer, message_id) VALUES ('shop/timeline', 'a'), ('shop/timeline', 'b'), ('timeline', 'a'), ('mail', 'a')`)
+	e.use(t, func(db *database.DB) {
+		h := activity.Heartbeat{ID: "1", Host: "replica-1", Consumers: []string{"shop/timeline"}}
+		require.NoError(t, activity.NewRouters(db.Inbox.UnitOfWork()).Write(t.Context(), h, false))
+	})
+
+	e.expect(t, "inbox forget -y", exitUsage, "exactly one consumer")
+	r := e.expect(t, "inbox forget shop/timeline", exitUsage, "--yes is required", `processed messages of consumer "shop/timeline"`)
+	require.NotContains(t, r.stderr, "audit:")
+	e.expect(t, "inbox forget shop/timeline -y", exitFailed, "replica-1", "pause it", "count=0")
+	e.expect(t, "inbox forget shop/timelin -y", exitOK, "WARNING", `Did you mean "shop/timeline"`, "0 messages")
+	e.expect(t, "inbox forget timeline -y", exitOK, `does not delete the records of "shop/timeline"`, "1 message of")
+
+	e.ok(t, "inbox", "pause", "shop/timeline", "-y")
+	e.exec(t, "UPDATE inbox_schema_pauses SET paused_at = paused_at - 60000000")
+	r = e.expect(t, "inbox forget shop/timeline -y", exitOK, `2 messages of consumer "shop/timeline" forgotten`,
+		`audit: user="alice" action="inbox forget" target="shop/timeline" count=2`)
+	require.NotContains(t, r.stderr, "WARNING")
+
+	require.Equal(t, map[string]any{"consumer": "mial", "forgotten": 0.0, "unknown": true, "suggestions": []any{"mail"}}, e.json(t, "inbox", "forget", "mial", "-y"))
+	require.Equal(t, map[string]any{"consumer": "mail", "forgotten": 1.0}, e.json(t, "inbox", "forget", "mail", "-y"))
+}
