@@ -49,9 +49,15 @@ func TestA27_StrictStartsWithoutEvidence(t *testing.T) {
 	}
 }
 
+// unclosed wraps a publisher that has no connection to close.
+type unclosed struct{ message.Publisher }
+
+func (unclosed) Close() error { return nil }
+
 func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
+	const url = "amqp://127.0.0.1:1/"
 	rabbit := func(change func(*amqp.Config)) message.Publisher { // it never connects
-		cfg := amqp.NewDurablePubSubConfig("amqp://127.0.0.1:1/", nil)
+		cfg := amqp.NewDurablePubSubConfig(url, nil)
 		if change != nil {
 			change(&cfg)
 		}
@@ -59,6 +65,12 @@ func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, p.Close()) })
 		return p
+	}
+	theirs := func(cfg amqp.Config) message.Publisher {
+		cfg.Publish.ConfirmDelivery = true
+		p, err := amqp.NewPublisherWithConnection(cfg, nil, &amqp.ConnectionWrapper{})
+		require.NoError(t, err)
+		return unclosed{p}
 	}
 	other := func(string) string { return "other" }
 	goChannel := func() message.Publisher { return gochannel.NewGoChannel(gochannel.Config{}, nil) }
@@ -74,6 +86,8 @@ func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 		"exchange":           {rabbit(nil), rabbit(func(c *amqp.Config) { c.Exchange.GenerateName = other }), true},
 		"routing key":        {rabbit(nil), rabbit(func(c *amqp.Config) { c.Publish.GenerateRoutingKey = other }), true},
 		"marshaler":          {rabbit(nil), rabbit(func(c *amqp.Config) { c.Marshaler = struct{ amqp.Marshaler }{c.Marshaler} }), true},
+		"watermill-amqp":     {theirs(amqp.NewDurableQueueConfig(url)), theirs(amqp.NewDurableQueueConfig(url)), false},
+		"other topology":     {theirs(amqp.NewDurableQueueConfig(url)), theirs(amqp.NewDurablePubSubConfig(url, nil)), true},
 		"type":               {rabbit(nil), &fake.Publisher{}, true},
 		"additional wrapper": {rabbit(nil), incomparablePublisher{Publisher: rabbit(nil)}, true},
 		"another GoChannel":  {goChannel(), goChannel(), true},

@@ -122,3 +122,20 @@ func TestSubscribersAcceptWarningsIsValidated(t *testing.T) {
 	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), accepting(withoutInbox, "inbox_off_for_broker", "inbox_off")), nothing)
 	require.ErrorContains(t, b.failedStartup(t), `handler "billing": SubscriberConfig.AcceptWarnings[1] "inbox_off" is not`)
 }
+
+type discardsNacks struct{ message.Subscriber }
+
+func (discardsNacks) TransportProperties(string) transport.Properties {
+	return transport.Properties{Nack: transport.NackDiscards}
+}
+
+// Strict does not subscribe with a lossy subscriber, and decides that before the wrapper passes on the settings.
+func TestSubscriberAcceptsAWarningInsideAWrapper(t *testing.T) {
+	b, handled := newBench(t, strict()), make(chan bool, 1)
+	cfg := router.SubscriberConfig{Ordered: router.Off, AcceptWarnings: []string{"subscriber_discards_nacks"}}
+	b.AddConsumerHandler("report", "a", wrapped{router.Configure(discardsNacks{b.broker}, cfg)}, func(*message.Message) error { handled <- true; return nil })
+	b.start(t, t.Context())
+	require.True(t, b.log.Has("info", "event=subscriber_discards_nacks", "accepted=true"), b.log)
+	b.publish(t, "a", "1")
+	receive(t, handled)
+}
