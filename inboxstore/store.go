@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -222,7 +223,7 @@ func (s *Store) ownPlain(ctx context.Context, fn func(ctx context.Context) error
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.work.Do(uow.Detach(ctx), fn, append(opts, uow.Retry(5))...)
+	return s.work.Do(txmark.Separate(ctx), fn, append(opts, uow.Retry(5))...)
 }
 
 // read is like own, but the transaction is read-only.

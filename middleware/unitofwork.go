@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -218,7 +219,7 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, m *member, 
 	if u.runsHandler {
 		begin, options = u.cfg.request(ctx, u.cfg.Consumer(msg)), u.cfg.options(options...)
 	} else {
-		begin = uow.Detach(ctx)
+		begin = txmark.Separate(ctx)
 	}
 	err = u.work.Do(begin, try, options...)
 	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.isLockTimeout(err); waits++ {

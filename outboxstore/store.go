@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -152,7 +153,7 @@ func (s *Store) ownPlain(ctx context.Context, fn func(ctx context.Context) error
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.work.Do(uow.Detach(ctx), fn, append(opts, uow.Retry(ownRetries))...)
+	return s.work.Do(txmark.Separate(ctx), fn, append(opts, uow.Retry(ownRetries))...)
 }
 
 const (

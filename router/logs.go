@@ -171,7 +171,7 @@ var (
 	logDatabaseDisruptive = logline.Risk{
 		Event:   "database_setting_disrupts_delivery",
 		Message: "WARNING: a database setting can disrupt delivery",
-		Detail:  "A MySQL setting can reject writes, reorder messages or repeat leased handlers. No messages are lost. The cause field describes the setting, and the remedy field the fix.",
+		Detail:  "A MySQL setting can reject writes, delay or reorder messages, or repeat leased handlers. No messages are lost. Strict only logs a long lock wait. The cause field describes the setting, and the remedy field the fix.",
 	}
 	// The indexes are those of migration 5.
 	logIndexesMissing = logline.Info{

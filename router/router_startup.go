@@ -114,11 +114,15 @@ func (r *Router) warnOfDatabase(ctx context.Context) {
 		logDatabaseCheckFailed.Log(r.logger, watermill.LogFields{"err": err.Error()})
 	}
 	for _, w := range warnings {
-		line := logDatabaseUnsafe
-		if w.Check == "cluster" || w.Check == "binary log" {
-			line = logDatabaseDisruptive
+		fields := watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy}
+		switch w.Check {
+		case "lock wait": // it only delays a duplicate, and the application may need the long timeout
+			logline.Advisory(logDatabaseDisruptive).Log(r.logger, fields)
+		case "cluster", "binary log":
+			logDatabaseDisruptive.Log(r.logger, fields)
+		default:
+			logDatabaseUnsafe.Log(r.logger, fields)
 		}
-		line.Log(r.logger, watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy})
 	}
 	if queryplan.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
 		logIndexesMissing.Log(r.logger, nil)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // Ambient returns a database for repositories and ORMs that know nothing about units of work. Pass it to
@@ -25,22 +26,37 @@ import (
 //   - If the transaction in the context has ended or is on another pool, the call fails.
 //   - Otherwise the call runs on the pool. That includes leased handlers and contexts from [Detach].
 //
-// Ambient cannot see calls on the pool itself, or calls without the context in another goroutine.
-// Their writes are not rolled back.
+// A refused call also fails its unit of work, even if the caller ignores the error. The event context_lost
+// is logged once for each path of calls: with the router's logger while a handler has a transaction, and
+// otherwise with [log/slog]. Ping and Prepare write nothing, and are never refused.
+//
+// # What it cannot see
+//
+// These writes are not rolled back with the unit of work:
+//
+//   - calls on the pool itself
+//   - calls without the context in another goroutine
+//   - statements of a *sql.Tx that was begun outside the unit of work, for example by a middleware
 //
 // # Sharing the transaction
 //
-// Statements from several goroutines run one at a time, and so do those of the stores. If a statement
-// needs the connection while rows are open, the remaining rows are read into memory. Statements on the
-// transaction from [Tx] are not coordinated with either.
+// Statements from several goroutines run one at a time, and so do those of the stores. While a goroutine has a
+// *sql.Tx or a nested Do open, the others wait. If a statement needs the connection while rows are open, the
+// remaining rows are read into memory. Do not use the transaction from [Tx] beside other goroutines.
 //
-// A rollback to a savepoint undoes every write since that savepoint. If one of those writes was made
-// outside the *sql.Tx, or without the context of the nested Do, the whole unit of work fails. A query that
-// begins with SELECT does not count as a write, even if it calls a function that writes. The unit of work
-// also fails if a *sql.Tx is left open, or if a statement is canceled while it runs. On PostgreSQL, it
-// fails after any failed statement that is not in a savepoint.
+// The unit of work fails in these cases:
 //
-// The isolation level of BeginTx is checked as for [At], and ReadOnly has no effect on a savepoint.
+//   - A rollback undoes work that was done beside the *sql.Tx, or without the context of the nested Do. A query
+//     that begins with SELECT does not count as such work, even if it calls a function that writes.
+//   - A *sql.Tx is left open, or stays idle for 10 seconds while another goroutine waits for it.
+//   - A statement is canceled while it runs.
+//   - A statement begins with a keyword such as BEGIN or COMMIT.
+//   - A statement has a serialization failure or a deadlock. The unit of work is retried as usual.
+//   - On PostgreSQL, a statement fails outside a savepoint.
+//
+// The isolation level of BeginTx is checked as for [At], and ReadOnly is not enforced. Locks and settings such as
+// SET LOCAL last until the unit of work ends, and deferred constraints are checked then. Take a session's advisory
+// lock with a context from [Detach], because a failed transaction cannot run the statement that frees it.
 //
 // # The pool
 //
@@ -56,39 +72,30 @@ func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
 	if !ok {
 		return ambient.Invalid(errors.New("uow: Ambient needs a unit of work from uow.SQL or uow.SQLX; for native pgx, use pgxuow.Ambient"))
 	}
-	return ambient.Open(std.db, work.router(opts))
+	return ambient.Open(std.db, work.router(ambient.Apply(opts)))
 }
 
-// AmbientOption configures [Ambient] and pgxuow.Ambient.
-type AmbientOption func(*ambientOptions)
-
-type ambientOptions struct{ logOnly bool }
+// AmbientOption configures [Ambient], pgxuow.Ambient and pgxuow.Guard.
+type AmbientOption func(*ambient.Options)
 
 // LogOnly runs a call that [Ambient] would refuse because of its context on the pool, where its writes are
-// not rolled back. It logs the event context_lost once per call site: with the router's logger while a
-// handler has a transaction, and otherwise with [log/slog]. Use it to find those sites in a running service.
-func LogOnly() AmbientOption { return func(o *ambientOptions) { o.logOnly = true } }
+// not rolled back. The call is still logged. Use LogOnly to find those calls in a running service.
+func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
 func init() {
-	ambient.RouterOf = func(work, opts any) (any, ambient.Router) {
+	ambient.RouterOf = func(work any, o ambient.Options) (any, ambient.Router) {
 		w := work.(*UnitOfWork)
-		return w.beginner, w.router(opts.([]AmbientOption))
+		return w.beginner, w.router(o)
 	}
 }
 
-func (w *UnitOfWork) router(opts []AmbientOption) ambient.Router {
-	var o ambientOptions
-	for _, opt := range opts {
-		opt(&o)
-	}
+func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
+	txmark.Required.Store(true)
 	if w.gate != nil {
 		w.gate.Ambient.Store(true)
 	}
-	r := ambient.Router{Find: func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o.logOnly) }}
-	if o.logOnly {
-		r.Log = func(ctx context.Context, refusal *ambient.Refusal) { w.logLostContext(ctx, refusal.Site) }
-	}
-	return r
+	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o.LogOnly) }
+	return ambient.Router{Options: o, Find: find, Log: w.logLostContext}
 }
 
 var errOtherPool = fmt.Errorf("%w for this database: the transaction in the context is on another pool; pass uow.Detach(ctx) to commit the call separately", ErrNoTransaction)
@@ -96,8 +103,9 @@ var errOtherPool = fmt.Errorf("%w for this database: the transaction in the cont
 // scopeOf returns the innermost transaction on the pool of w, even if it belongs to another unit of work,
 // such as the result of WithIsolation.
 func (w *UnitOfWork) scopeOf(ctx context.Context, logOnly bool) (ambient.Scope, error) {
-	innermost, marked := ctx.Value(contextKey{}).(*carried)
-	if !marked {
+	value := ctx.Value(contextKey{})
+	innermost, _ := value.(*carried)
+	if value == nil {
 		if inUnit, _ := introspect.Enclosing(); inUnit {
 			return ambient.Scope{}, ambient.Refuse(ambient.ErrNoContext)
 		}

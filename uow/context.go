@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
@@ -130,17 +131,20 @@ func (w *UnitOfWork) open(ctx context.Context) (*tx, error) {
 // not join the transaction, such as handling a message that an in-process broker delivers with its
 // publisher's context.
 //
-// The result also marks a separate write as deliberate, even if ctx carries no transaction. [Ambient]
-// then runs it on the pool, and no lost context is reported.
+// The result also marks a separate write as deliberate: [Ambient] runs it on the pool, and no lost context is
+// reported. A context without a transaction is marked too, if Detach is called in a unit of work or after Ambient.
 //
 // A goroutine that outlives a handler cannot use its transaction, and most transports cancel the
 // message's context after the ack. Before starting such a goroutine, create its context with
 // context.WithoutCancel(uow.Detach(msg.Context())).
 func Detach(ctx context.Context) context.Context {
-	if c, marked := ctx.Value(contextKey{}).(*carried); marked && c == nil {
-		return ctx
+	// Without a use for the mark, ctx is returned unchanged. Earlier versions of package entuow rely on that.
+	if ctx.Value(contextKey{}) == nil && !txmark.Required.Load() {
+		if inUnit, _ := introspect.Enclosing(); !inUnit {
+			return ctx
+		}
 	}
-	return context.WithValue(ctx, contextKey{}, (*carried)(nil))
+	return txmark.Separate(ctx)
 }
 
 // Attach returns a context derived from ctx that carries the transactions of from. It lets several
@@ -164,13 +168,10 @@ func Tx[T any](ctx context.Context) (T, error) {
 	if t.whole != nil && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
 		return zero, errKept
 	}
-	if d, ok := t.conn.(*deferredConn); ok {
-		var err error
-		if t.session().Exclusive(func() { err = d.open() }); err != nil {
-			return zero, err
-		}
+	native, err := t.native(ctx)
+	if err != nil {
+		return zero, err
 	}
-	native := t.conn.Native()
 	if want, ok := native.(T); ok {
 		return want, nil
 	}

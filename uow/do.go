@@ -162,7 +162,10 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	err = t.call(carry(ctx, t), fn)
 	returned = true
 
-	misuse := t.session().Check(true) // waits for the running statement, which can change the other faults
+	misuse := t.session().Check(true)         // waits for the running statement, which can change the other faults
+	if w.Class(misuse) == dialect.Retryable { // fn may have returned an error that hides the conflict
+		err = errors.Join(misuse, err)
+	}
 	for _, fault := range []error{t.broken, t.half, ctx.Err(), misuse} {
 		if err == nil {
 			err = fault

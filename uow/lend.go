@@ -28,7 +28,7 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	if whole == nil {
 		return Attach(ctx, from), &Loan{}
 	}
-	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: cmp.Or(whole.whole, whole)}
+	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}
 	return context.WithValue(ctx, contextKey{}, &carried{tx: part, outer: carriedBy(from).outer}), &Loan{part: part}
 }
 

@@ -2,8 +2,9 @@ package uow
 
 import (
 	"context"
-	"log/slog"
+	"errors"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
@@ -36,13 +37,18 @@ func (w *UnitOfWork) logLostContext(ctx context.Context, site string) {
 		reporter.ReportLostContext(site)
 		return
 	}
-	// Outside a handler, the library has no other logger.
-	slog.WarnContext(ctx, "WARNING: database call runs outside the transaction", "event", "context_lost", "call_site", site,
-		"remedy", "Pass the context of the Do callback, or uow.Detach(ctx) to commit the call separately.")
+	ambient.LogLostContext(ctx, site)
 }
 
-// call runs the callback of Do or Join, so that a lost context can be recognized by the call stack.
-func (t *tx) call(ctx context.Context, fn func(context.Context) error) error {
+// call runs the callback of Do or Join, so that a lost context can be recognized by the call stack. It
+// fails if a call in the callback was refused.
+func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err error) {
+	before := ambient.Refusals()
+	defer func() { // also after a panic, because the goroutine's record must be removed
+		if refusal := ambient.RefusedSince(before); refusal != nil && !errors.Is(err, refusal) {
+			err = errors.Join(refusal, err)
+		}
+	}()
 	if t.request != nil {
 		return introspect.CallInHandler(ctx, fn)
 	}

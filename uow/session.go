@@ -1,10 +1,13 @@
 package uow
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"sync"
+	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
@@ -13,35 +16,43 @@ import (
 
 func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
+// root returns the shared transaction of which t is a part, or t.
+func (t *tx) root() *tx { return cmp.Or(t.whole, t) }
+
 // session returns the session of t, or nil.
-func (t *tx) session() *ambient.Session {
-	if t.whole != nil {
-		t = t.whole
-	}
-	return t.turns.Load()
-}
+func (t *tx) session() *ambient.Session { return t.root().turns.Load() }
 
 // startSession returns the session of t. A transaction that began before the call of Ambient has none yet.
 func (t *tx) startSession() *ambient.Session {
-	if t.whole != nil {
-		t = t.whole
+	if t.session() == nil {
+		t.root().turns.CompareAndSwap(nil, ambient.NewSession())
 	}
-	if t.turns.Load() == nil {
-		t.turns.CompareAndSwap(nil, ambient.NewSession())
-	}
-	return t.turns.Load()
+	return t.session()
 }
 
 // scope returns the part of t to which a call with ctx belongs. t must have a session.
 func (t *tx) scope(ctx context.Context) ambient.Scope {
 	scope := ambient.Scope{Session: t.session(), Tx: sessionTx{t}}
 	for c := carriedBy(ctx); c != nil; c = c.outer {
-		if c.tx == t {
+		if c.tx.root() == t.root() {
 			scope.Savepoint = c.savepoint
 			break
 		}
 	}
 	return scope
+}
+
+// native returns the driver's transaction for [Tx]. The session cannot see its statements, so it assumes
+// that a write follows.
+func (t *tx) native(ctx context.Context) (native any, err error) {
+	if t.session() == nil {
+		return sessionTx{t}.Native()
+	}
+	err = t.scope(ctx).Use(context.WithoutCancel(ctx), ambient.Write, func() (_ ambient.Reader, err error) {
+		native, err = sessionTx{t}.Native()
+		return nil, err
+	})
+	return native, err
 }
 
 // sessionTx implements [ambient.Transaction].
@@ -55,6 +66,8 @@ func (s sessionTx) Ended() error {
 }
 
 func (s sessionTx) Joined() bool { return s.t.joined }
+
+func (s sessionTx) Conflicts(err error) bool { return s.t.work.Class(err) == dialect.Retryable }
 
 func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error {
 	return s.t.checkIsolation(ctx, asked)
@@ -84,7 +97,7 @@ func (t *tx) inTurn(conn Conn, kind ambient.Kind) Conn {
 	if t.session() == nil {
 		return conn
 	}
-	return turnConn{conn, t, kind}
+	return turnConn{conn, t.root(), kind}
 }
 
 type turnConn struct {
@@ -133,35 +146,40 @@ type turnRows struct {
 	Rows
 	closed chan struct{}
 	once   sync.Once
-	err    error // of Close
+	err    error // for Close, if Next has closed the rows
 }
 
 func (r *turnRows) Next() bool {
 	more := r.Rows.Next()
 	if !more { // the caller may run its next statement before a deferred Close
-		_ = r.Close()
+		r.err = r.Close()
 	}
 	return more
 }
 
 func (r *turnRows) Close() error {
+	err := r.err
+	r.err = nil
 	r.once.Do(func() {
 		defer close(r.closed)
-		r.err = r.Rows.Close()
+		err = r.Rows.Close()
 	})
-	return r.err
+	return err
 }
 
 // Yield implements [ambient.Reader].
 func (r *turnRows) Yield(ctx context.Context) error {
 	select {
 	case <-r.closed:
-	case <-ctx.Done():
+		return nil
+	default:
 	}
 	select {
 	case <-r.closed:
 		return nil
-	default:
+	case <-ctx.Done():
 		return context.Cause(ctx)
+	case <-time.After(ambient.StallTimeout):
+		return ambient.ErrOpenRows
 	}
 }

@@ -16,7 +16,7 @@ FROM DUAL WHERE @@global.log_bin AND @@global.sync_binlog <> 1
 UNION ALL
 SELECT 'lock wait',
        CONCAT('innodb_lock_wait_timeout is ', @@innodb_lock_wait_timeout, ' seconds: a delivery can block for that long while another delivery of the same message is being handled'),
-       'open the pool with mysqluow.Open, or add innodb_lock_wait_timeout=5 to the connection string'
+       'add innodb_lock_wait_timeout=5 to the connection string, unless your own queries need longer lock waits'
 FROM DUAL WHERE @@innodb_lock_wait_timeout > 10
 UNION ALL
 SELECT 'packet size',

@@ -52,7 +52,7 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 	}
 	name := "orm_" + strings.ToLower(rand.Text())
 	config.ConnConfig.RuntimeParams["search_path"] = name
-	config.PrepareConn = pgxuow.Guard // a handler that uses the pool itself gets an error
+	config.PrepareConn = pgxuow.Guard() // a handler that uses the pool itself gets an error
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, err

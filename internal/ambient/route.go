@@ -7,8 +7,7 @@ package ambient
 import (
 	"context"
 	"database/sql"
-	"errors"
-	"fmt"
+	"sync"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
@@ -20,6 +19,8 @@ type Transaction interface {
 	Ended() error
 	// Joined reports whether the transaction may come from another pool.
 	Joined() bool
+	// Conflicts reports whether err requires a new transaction.
+	Conflicts(err error) bool
 	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must
 	// not have the session's turn.
 	CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error
@@ -31,66 +32,70 @@ type Transaction interface {
 	Exec(ctx context.Context, statement string) error
 }
 
+// Options holds the values of uow.AmbientOption.
+type Options struct{ LogOnly bool }
+
+// Apply returns the options that opts set.
+func Apply[Option ~func(*Options)](opts []Option) (o Options) {
+	for _, opt := range opts {
+		opt(&o)
+	}
+	return o
+}
+
 // Router decides where a call runs.
 type Router struct {
+	Options
 	// Find returns the scope of ctx, which is zero for the pool. It returns a *[Refusal] if ctx is unsuitable.
 	Find func(ctx context.Context) (Scope, error)
-	// Log is nil unless refusals are only logged.
-	Log func(ctx context.Context, refusal *Refusal)
+	// Log logs a call site, unless it has been logged before.
+	Log func(ctx context.Context, site string)
 }
 
-// RouterOf returns the driver adapter of a *uow.UnitOfWork, and a router for its pool. opts is a
-// []uow.AmbientOption. Package uow sets it, which keeps the accessor out of the public API.
-var RouterOf func(work, opts any) (beginner any, r Router)
+// RouterOf returns the driver adapter of a *uow.UnitOfWork, and a router for its pool. Package uow sets
+// it, which keeps the accessor out of the public API.
+var RouterOf func(work any, o Options) (beginner any, r Router)
 
-// Route is like Find, but chooses the pool after a refusal that is only logged.
+// Route is like Find, but logs a refusal, and then enforces it or chooses the pool.
 func (r Router) Route(ctx context.Context) (Scope, error) {
 	scope, err := r.Find(ctx)
-	if refusal, ok := err.(*Refusal); ok && r.Log != nil { //nolint:errorlint // Find does not wrap it
-		r.Log(ctx, refusal)
+	refusal, refused := err.(*Refusal) //nolint:errorlint // Find does not wrap it
+	if !refused {
+		return scope, err
+	}
+	if r.Log(ctx, refusal.Site); r.LogOnly {
 		return Scope{}, nil
 	}
-	return scope, err
+	return Scope{}, refusal.enforce()
 }
 
-// ErrLostContext is uow.ErrLostContext.
-var ErrLostContext = errors.New("uow: a database call bypasses the transaction of its handler or Do callback")
-
-// The reasons for a [Refusal] that wrap ErrLostContext.
-var (
-	ErrNoContext = fmt.Errorf("%w; pass that context to the call, or uow.Detach(ctx) to commit it separately", ErrLostContext)
-	ErrLostDo    = fmt.Errorf("%w, because the enclosing Do did not get that context; pass it to Do, or uow.Detach(ctx) to commit separately", ErrLostContext)
-	errOnPool    = fmt.Errorf("%w; pass that context to pgxuow.Ambient instead of the pool, or uow.Detach(ctx) to commit the call separately", ErrLostContext)
-)
-
-// Refusal is the error for a call that would silently run outside its unit of work.
-type Refusal struct {
-	Reason error
-	Site   string
-}
-
-// Refuse returns a refusal for the current call site.
-func Refuse(reason error) *Refusal { return &Refusal{reason, introspect.CallSite()} }
-
-func (r *Refusal) Error() string { return fmt.Sprintf("%v (at %s)", r.Reason, r.Site) }
-func (r *Refusal) Unwrap() error { return r.Reason }
-
-// Carrier is the value of [txmark.Carried] in a context.
+// Carrier is the value of [txmark.Carried] in a context with a transaction.
 type Carrier interface {
 	// HasOpen reports whether the context's innermost transaction is open.
 	HasOpen() bool
 }
 
-// CheckPool returns a refusal if a call that uses the pool directly belongs to a unit of work.
-func CheckPool(ctx context.Context) error {
+// Guard returns a router that refuses every call that belongs to a unit of work.
+func Guard(o Options) Router {
+	txmark.Required.Store(true)
+	var logged sync.Map
+	return Router{Options: o, Find: findBypass, Log: func(ctx context.Context, site string) {
+		if _, again := logged.LoadOrStore(site, nil); !again {
+			LogLostContext(ctx, site)
+		}
+	}}
+}
+
+func findBypass(ctx context.Context) (Scope, error) {
 	var inUnit bool
-	if carrier, ok := ctx.Value(txmark.Carried{}).(Carrier); ok {
-		inUnit = carrier.HasOpen()
-	} else {
+	switch value := ctx.Value(txmark.Carried{}).(type) {
+	case Carrier:
+		inUnit = value.HasOpen()
+	case nil:
 		inUnit, _ = introspect.Enclosing()
 	}
 	if inUnit {
-		return Refuse(errOnPool)
+		return Scope{}, Refuse(errOnPool)
 	}
-	return nil
+	return Scope{}, nil
 }

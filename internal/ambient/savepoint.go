@@ -8,23 +8,28 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Savepoint is a transaction that the application began inside a unit of work, or a nested Do.
 //
-// Savepoints can overlap in any way, but the server keeps them on a stack. A release therefore waits
-// until the later savepoints have ended, and a rollback also undoes the writes that others made in the
-// meantime. Such a rollback is a fault of the session.
+// Other goroutines wait for its end. The savepoints of one goroutine can overlap in any way, but the server
+// keeps them on a stack. A release is therefore sent when the later savepoints have ended. A rollback also
+// undoes those savepoints, and the writes that were made beside it. That is a fault of the session.
 type Savepoint struct {
 	SavepointOptions
-	session *Session
-	tx      Transaction
-	parent  *Savepoint
-	name    string
-	drop    func()
+	session   *Session
+	tx        Transaction
+	parent    *Savepoint
+	name      string
+	drop      func()
+	goroutine uint64 // that began it
 
 	// The session's turn guards these fields.
-	foreign bool // the savepoint covers a write that does not belong to it
+	foreign int            // counts the writes that the savepoint covers, but that do not belong to it
+	marks   map[string]int // foreign at each statement of kind Mark
+	wrote   bool
 	ended   bool
 }
 
@@ -32,6 +37,8 @@ type Savepoint struct {
 type SavepointOptions struct {
 	// Until rolls back the savepoint when it is canceled, as database/sql does. It may be nil.
 	Until context.Context
+	// ReadOnly is set if the application has declared that it will not write.
+	ReadOnly bool
 	// Callback is set for the savepoint of a Do or Join.
 	Callback bool
 	// Outermost ends the session together with the savepoint.
@@ -40,8 +47,8 @@ type SavepointOptions struct {
 
 var (
 	// ErrForeignWrite is the fault after a rollback that undid more than its own writes.
-	ErrForeignWrite = errors.New("uow: the unit of work must fail, because the rollback of a nested transaction also undid a write or message that was not part of it; " +
-		"make that write after the rollback, or use work.Do and pass its callback's context to both")
+	ErrForeignWrite = errors.New("uow: the unit of work must fail, because the rollback of a nested transaction also undid a write, message or transaction that was not part of it; " +
+		"roll back first, or use work.Do and pass its callback's context to all of them")
 	errLeftOpen = errors.New("uow: a transaction that was begun inside the unit of work is still open; commit it or roll it back before returning")
 )
 
@@ -58,9 +65,15 @@ func SavepointName() string { return "uow_" + strconv.FormatInt(savepoints.Add(1
 // Begin creates a savepoint, and returns its scope.
 func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) {
 	sp := &Savepoint{SavepointOptions: opts, session: s.Session, tx: s.Tx, parent: s.Savepoint, name: SavepointName()}
+	if !opts.Outermost { // no call is outside the outermost savepoint
+		sp.goroutine = introspect.Goroutine()
+	}
 	err := s.Use(ctx, Read, func() (Reader, error) {
-		sp.drop = s.Tx.Callbacks()
-		return nil, sp.create(ctx)
+		err := s.Tx.Exec(ctx, "SAVEPOINT "+sp.name)
+		if err == nil {
+			sp.drop, s.Session.open = s.Tx.Callbacks(), append(s.Session.open, sp)
+		}
+		return nil, err
 	})
 	if err != nil {
 		return Scope{}, err
@@ -68,12 +81,22 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 	return Scope{s.Session, s.Tx, sp}, nil
 }
 
-func (sp *Savepoint) create(ctx context.Context) error {
-	err := sp.tx.Exec(ctx, "SAVEPOINT "+sp.name)
-	if err == nil {
-		sp.session.open = append(sp.session.open, sp)
+func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
+
+// allows tracks the savepoints that are created in sp with SQL. It reports false for a rollback to one of
+// them that would undo a foreign write. sp may be nil.
+func (sp *Savepoint) allows(statement Statement) bool {
+	switch {
+	case sp == nil:
+	case statement.Kind == Undo:
+		return sp.marks[statement.name] == sp.foreign
+	case statement.Kind == Mark && sp.foreign > 0:
+		if sp.marks == nil {
+			sp.marks = map[string]int{}
+		}
+		sp.marks[statement.name] = sp.foreign
 	}
-	return err
+	return true
 }
 
 // contains reports whether inner is sp, or was begun in sp. inner may be nil.
@@ -94,6 +117,8 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 	}
 	defer s.give()
 	switch err := s.settle(ctx); {
+	case err != nil && sp.Callback:
+		return s.withCause(err)
 	case err != nil:
 		return err
 	case sp.ended:
@@ -101,12 +126,18 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 	case slices.ContainsFunc(s.open, func(inner *Savepoint) bool { return !inner.ended && sp.contains(inner.parent) }):
 		return errLeftOpen
 	}
+	return sp.release(ctx)
+}
+
+func (sp *Savepoint) release(ctx context.Context) error {
+	s := sp.session
 	sp.ended = true
 	if err := s.releaseEnded(ctx, sp.tx); err != nil {
 		sp.ended = false
 		return err
 	}
 	s.ended = sp.Outermost
+	s.wake()
 	return nil
 }
 
@@ -142,48 +173,44 @@ func (sp *Savepoint) Rollback(ctx context.Context) error {
 func (sp *Savepoint) rollBack(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
-	defer sp.drop()
 	s := sp.session
+	err := s.yield(ctx)
+	if err == nil && sp.ReadOnly && !sp.wrote && sp.release(ctx) == nil {
+		return nil // there is nothing to undo, so the work beside it can stay
+	}
+	defer sp.drop()
+	defer s.wake()
 	sp.ended = true
-	if err := sp.undo(ctx); err != nil {
+	end := slices.Index(s.open, sp) + 1
+	for _, later := range s.open[end:] {
+		if !later.ended && !sp.contains(later) {
+			sp.foreign++
+		}
+		later.ended = true
+	}
+	s.open = s.open[:end]
+	if err == nil {
+		err = sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
+	}
+	if err == nil {
+		err = s.releaseEnded(ctx, sp.tx)
+	}
+	switch {
+	case err != nil:
 		return s.fail(err, nil)
-	}
-	if sp.foreign {
+	case sp.foreign > 0:
 		return s.fail(ErrForeignWrite, sp.parent)
-	}
-	if sp.contains(s.faultIn) {
+	case sp.contains(s.faultIn):
 		s.fault, s.faultIn = nil, nil
 	}
 	return nil
-}
-
-// undo sends the rollback, and creates the unrelated savepoints that the server removes with it again.
-func (sp *Savepoint) undo(ctx context.Context) error {
-	s := sp.session
-	if err := s.yield(ctx); err != nil {
-		return err
-	}
-	if err := sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name); err != nil {
-		return err
-	}
-	end := slices.Index(s.open, sp) + 1
-	later := slices.Clone(s.open[end:])
-	s.open = s.open[:end]
-	err := s.releaseEnded(ctx, sp.tx)
-	for _, other := range later {
-		if other.ended = other.ended || sp.contains(other) || err != nil; !other.ended {
-			err = other.create(ctx)
-			other.ended = err != nil
-		}
-	}
-	return err
 }
 
 // rollBackCanceled does not wait for database/sql, which rolls back in another goroutine. The next
 // statement could otherwise land in the savepoint.
 func (s *Session) rollBackCanceled(ctx context.Context) {
 	for {
-		i := slices.IndexFunc(s.open, func(sp *Savepoint) bool { return !sp.ended && sp.Until != nil && sp.Until.Err() != nil })
+		i := slices.IndexFunc(s.open, func(sp *Savepoint) bool { return !sp.ended && sp.canceled() })
 		if i < 0 {
 			return
 		}

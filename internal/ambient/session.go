@@ -5,15 +5,20 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"sync/atomic"
 )
 
 // Session lets the users of a transaction take turns on its connection. It records a fault, which
 // prevents the commit, if their calls could not have the effect that they have on a pool.
 type Session struct {
-	turn chan struct{} // holds a token during a turn, and guards the other fields
+	turn     chan struct{}         // holds a token during a turn
+	conflict atomic.Pointer[error] // see Scope.Observe
 
+	// The turn guards these fields.
 	reader     Reader       // the result that may still occupy the connection
 	open       []*Savepoint // as on the server, oldest first
+	calls      int
+	changed    chan struct{} // closed when a savepoint ends; nil unless a call waits for that
 	fault      error
 	faultIn    *Savepoint // a rollback to this savepoint, or to its parents, removes the fault
 	ended      bool
@@ -29,76 +34,47 @@ type Reader interface {
 	Yield(ctx context.Context) error
 }
 
-// Scope is the part of a transaction to which a call belongs. The zero value stands for the pool.
-type Scope struct {
-	Session   *Session
-	Tx        Transaction
-	Savepoint *Savepoint // nil at the top level
-}
+var (
+	// ErrEnded is uow.ErrEnded.
+	ErrEnded = errors.New("uow: the transaction has already ended")
+	// ErrOpenRows is returned by a [Reader] whose rows the caller has not closed.
+	ErrOpenRows = errors.New("uow: the rows of a query are still open; close them before the next statement")
 
-var errControl = errors.New("uow: a statement cannot begin or commit a transaction inside a unit of work; use the database's BeginTx or Begin method")
+	errLate = fmt.Errorf("%w; wait for all goroutines that use it before returning", ErrEnded)
+	// errConflict hides its cause, or a repository's retry loop would keep trying with the same snapshot.
+	errConflict = errors.New("uow: the unit of work must start again after a conflict with another transaction")
+)
 
-// Run runs a statement of the application in its turn. fn receives the driver's transaction, and returns
-// the statement's result if that stays open.
-func (s Scope) Run(ctx context.Context, kind Kind, fn func(native any) (Reader, error)) error {
-	if kind == Control {
-		return errControl
-	}
-	return s.Use(ctx, kind, func() (Reader, error) {
-		native, err := s.Tx.Native()
-		if err != nil {
-			return nil, err
-		}
-		reader, err := fn(native)
-		if err != nil && ctx.Err() != nil {
-			// SQLite has rolled back the transaction, and would commit each further statement separately.
-			// The cause is not wrapped, because the unit of work itself was not canceled.
-			s.Session.fail(fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error()), nil)
-		}
-		return reader, err
-	})
-}
-
-// Use calls fn in a turn, when the connection is free.
-func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (err error) {
-	session := s.Session
-	if err := session.take(ctx); err != nil {
+func (s *Session) take(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
 		return err
 	}
-	defer session.give()
-	if err := s.ready(ctx); err != nil {
-		return err
+	select {
+	case s.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	if kind == Undo && s.Savepoint != nil && s.Savepoint.foreign {
-		return session.fail(ErrForeignWrite, nil)
-	}
-	if kind != Read {
-		for _, sp := range session.open {
-			sp.foreign = sp.foreign || !sp.contains(s.Savepoint)
-		}
-	}
-	session.reader, err = fn()
-	return err
 }
 
-// ready prepares the connection for a statement. The caller has the turn.
-func (s Scope) ready(ctx context.Context) error {
-	if err := s.Tx.Ended(); err != nil {
-		return err
+func (s *Session) give() { <-s.turn }
+
+// wake lets the calls that wait for a savepoint check again.
+func (s *Session) wake() {
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
 	}
-	if err := s.Session.settle(ctx); err != nil {
-		return err
-	}
-	if sp := s.Savepoint; sp != nil && sp.ended && !sp.Callback { // the context of a callback outlives its savepoint
-		return sql.ErrTxDone
-	}
-	return nil
 }
 
-// ErrEnded is uow.ErrEnded.
-var ErrEnded = errors.New("uow: the transaction has already ended")
-
-var errLate = fmt.Errorf("%w; wait for all goroutines that use it before returning", ErrEnded)
+// Exclusive calls fn in a turn, without freeing the connection. s may be nil.
+func (s *Session) Exclusive(fn func()) {
+	if s != nil {
+		s.turn <- struct{}{}
+		defer s.give()
+	}
+	fn()
+}
 
 // settle frees the connection, and returns the reason why the transaction cannot continue, if any.
 func (s *Session) settle(ctx context.Context) error {
@@ -109,7 +85,18 @@ func (s *Session) settle(ctx context.Context) error {
 		return err
 	}
 	s.rollBackCanceled(ctx)
+	if s.conflict.Load() != nil {
+		return errConflict
+	}
 	return s.fault
+}
+
+// withCause adds the conflict to an error of settle, for the unit of work that retries it.
+func (s *Session) withCause(err error) error {
+	if cause := s.conflict.Load(); cause != nil && errors.Is(err, errConflict) {
+		return fmt.Errorf("%w: %w", err, *cause)
+	}
+	return err
 }
 
 func (s *Session) yield(ctx context.Context) error {
@@ -132,29 +119,6 @@ func (s *Session) fail(err error, in *Savepoint) error {
 	return err
 }
 
-func (s *Session) take(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	select {
-	case s.turn <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (s *Session) give() { <-s.turn }
-
-// Exclusive calls fn in a turn, without freeing the connection. s may be nil.
-func (s *Session) Exclusive(fn func()) {
-	if s != nil {
-		s.turn <- struct{}{}
-		defer s.give()
-	}
-	fn()
-}
-
 // Check is called when a handler or callback has returned. It waits for the running statement, and
 // returns an error if the transaction must not commit. If last is set, later calls fail. s may be nil.
 func (s *Session) Check(last bool) error {
@@ -166,17 +130,18 @@ func (s *Session) Check(last bool) error {
 	if s.ended {
 		return nil
 	}
-	err := s.settle(noWait)
+	err := s.withCause(s.settle(noWait))
 	if err == nil && len(s.open) > 0 {
 		err = errLeftOpen
 	}
 	s.ended = last
+	s.wake()
 	return err
 }
 
 // noWait keeps a [Reader] from waiting for code that will not run again.
 var noWait = func() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	cancel(errors.New("uow: the rows of a query are still open; close them before returning"))
+	cancel(ErrOpenRows)
 	return ctx
 }()

@@ -76,10 +76,10 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 func (c *conn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
 
 // run calls fn with the transaction of scope, or with the real connection.
-func (c *conn) run(ctx context.Context, scope Scope, kind Kind, fn func(querier) (Reader, error)) error {
+func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
 	switch {
 	case scope.Session != nil:
-		return scope.Run(ctx, kind, func(native any) (Reader, error) {
+		return scope.Run(ctx, statement, func(native any) (Reader, error) {
 			switch tx := native.(type) {
 			case *sql.Tx:
 				return fn(tx)
@@ -123,7 +123,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	if err != nil {
 		return nil, err
 	}
-	err = c.run(ctx, scope, KindOf(query, false), func(q querier) (_ Reader, err error) {
+	err = c.run(ctx, scope, Classify(query, false), func(q querier) (_ Reader, err error) {
 		result, err = q.ExecContext(ctx, query, arguments(args)...)
 		return nil, err
 	})
@@ -135,12 +135,12 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 	if err != nil {
 		return nil, err
 	}
-	err = c.run(ctx, scope, KindOf(query, true), func(q querier) (Reader, error) {
+	err = c.run(ctx, scope, Classify(query, true), func(q querier) (Reader, error) {
 		source, err := q.QueryContext(ctx, query, arguments(args)...) //nolint:rowserrcheck,sqlclosecheck // rows does both
 		if err != nil {
 			return nil, err
 		}
-		r := newRows(source)
+		r := newRows(source, scope)
 		result = r
 		return r, nil
 	})
@@ -182,7 +182,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 			return err
 		})
 	} else if err = scope.Tx.CheckIsolation(ctx, level); err == nil {
-		c.savepoint, err = scope.Begin(ctx, SavepointOptions{Until: ctx})
+		c.savepoint, err = scope.Begin(ctx, SavepointOptions{Until: ctx, ReadOnly: opts.ReadOnly})
 	}
 	if err != nil {
 		return nil, err

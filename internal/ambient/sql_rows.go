@@ -13,6 +13,8 @@ import (
 // rows streams the result of the real driver. If another statement needs the connection, it reads the
 // remaining rows into memory.
 type rows struct {
+	scope Scope
+
 	mu      sync.Mutex
 	source  *sql.Rows   // nil when it has been read or closed
 	sets    []resultSet // the first is the current set, and source is at the last
@@ -27,8 +29,8 @@ type resultSet struct {
 	buffered [][]driver.Value
 }
 
-func newRows(source *sql.Rows) *rows {
-	r := &rows{source: source}
+func newRows(source *sql.Rows, scope Scope) *rows {
+	r := &rows{source: source, scope: scope}
 	r.sets = r.first[:0]
 	r.addSet()
 	return r
@@ -58,7 +60,7 @@ func (r *rows) read(dest []driver.Value) bool {
 		r.addSet()
 		return false
 	}
-	r.err = cmp.Or(r.err, r.source.Err(), r.source.Close())
+	r.err = r.scope.Observe(cmp.Or(r.err, r.source.Err(), r.source.Close()))
 	r.source = nil
 	return false
 }
@@ -126,7 +128,7 @@ func (r *rows) Close() error {
 	defer r.mu.Unlock()
 	source := r.source
 	if r.source = nil; source != nil {
-		return source.Close()
+		return r.scope.Observe(source.Close())
 	}
 	return r.err
 }

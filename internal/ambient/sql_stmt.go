@@ -37,7 +37,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 	if refusal != nil {
 		return s, nil
 	}
-	err := s.run(ctx, scope, Read, func(*sql.Stmt) (Reader, error) { return nil, nil })
+	err := s.run(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
 	if err == nil && scope.Session == nil {
 		err = c.onPool(ctx, func() error { return nil }) // this may be the first call on a *sql.Conn
 	}
@@ -49,7 +49,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 }
 
 // run calls fn with the real statement.
-func (s *stmt) run(ctx context.Context, scope Scope, kind Kind, fn func(*sql.Stmt) (Reader, error)) error {
+func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
 	c, query := s.conn, s.shared.query
 	if scope.Session == nil && c.pinned == nil {
 		prepared, err := s.shared.get(ctx, c.db.pool)
@@ -58,9 +58,9 @@ func (s *stmt) run(ctx context.Context, scope Scope, kind Kind, fn func(*sql.Stm
 		}
 		return err
 	}
-	return c.run(ctx, scope, kind, func(q querier) (_ Reader, err error) {
+	return c.run(ctx, scope, statement, func(q querier) (_ Reader, err error) {
 		// A COPY statement of lib/pq holds the rows of one transfer, so it cannot be reused.
-		if scope.Session == nil || c.inTransaction() && strings.EqualFold(keyword(query), "COPY") {
+		if word, _ := keyword(query); scope.Session == nil || c.inTransaction() && strings.EqualFold(word, "COPY") {
 			if s.own == nil {
 				if s.own, err = s.prepare(ctx, q, scope); err != nil {
 					return nil, err
@@ -102,7 +102,7 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (resul
 	if err != nil {
 		return nil, err
 	}
-	err = s.run(ctx, scope, KindOf(s.shared.query, false), func(prepared *sql.Stmt) (_ Reader, err error) {
+	err = s.run(ctx, scope, Classify(s.shared.query, false), func(prepared *sql.Stmt) (_ Reader, err error) {
 		result, err = prepared.ExecContext(ctx, arguments(args)...)
 		return nil, err
 	})
@@ -114,12 +114,12 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 	if err != nil {
 		return nil, err
 	}
-	err = s.run(ctx, scope, KindOf(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
+	err = s.run(ctx, scope, Classify(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
 		source, err := prepared.QueryContext(ctx, arguments(args)...) //nolint:rowserrcheck,sqlclosecheck // rows does both
 		if err != nil {
 			return nil, err
 		}
-		r := newRows(source)
+		r := newRows(source, scope)
 		result = r
 		return r, nil
 	})

@@ -3,8 +3,10 @@ package introspect
 import (
 	"context"
 	"fmt"
+	"path"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -47,6 +49,16 @@ func Enclosing() (unit, handler bool) {
 	return unit, false
 }
 
+// Goroutine returns the ID of the calling goroutine, from the first line of its stack trace. It costs
+// several microseconds.
+func Goroutine() uint64 {
+	var trace [40]byte
+	line := strings.TrimPrefix(string(trace[:runtime.Stack(trace[:], false)]), "goroutine ")
+	number, _, _ := strings.Cut(line, " ")
+	id, _ := strconv.ParseUint(number, 10, 64)
+	return id
+}
+
 // libraries lists the prefixes of the functions that [CallSite] omits.
 var libraries = []string{
 	"runtime.", "reflect.", "sync.", "database/sql.",
@@ -57,7 +69,7 @@ var libraries = []string{
 // CallSite returns the file and line of the application's calls, innermost first, up to the enclosing
 // unit of work. Any of them may be the call that replaced the context.
 func CallSite() string {
-	const most = 8
+	const most = 16
 	callers := make([]uintptr, 256)
 	callers = callers[:runtime.Callers(2, callers)]
 	if end := slices.IndexFunc(callers, func(pc uintptr) bool { return pc == unitFrame || pc == handlerFrame }); end >= 0 {
@@ -68,7 +80,8 @@ func CallSite() string {
 	for more := true; more && len(sites) < most; {
 		var frame runtime.Frame
 		if frame, more = frames.Next(); isApplication(frame) {
-			sites = append(sites, fmt.Sprintf("%s:%d", frame.File, frame.Line))
+			dir, file := path.Split(frame.File)
+			sites = append(sites, fmt.Sprintf("%s:%d", path.Join(path.Base(dir), file), frame.Line))
 		}
 	}
 	if len(sites) == 0 {

@@ -9,6 +9,7 @@ var RiskEvents = []string{
 	"chain_dead_hook_skipped",
 	"chain_retry_queue_unsupported",
 	"consumer_pauses_unavailable",
+	"context_lost",
 	"control_tables_unusable",
 	"database_can_lose_messages",
 	"database_setting_disrupts_delivery",

@@ -1,13 +1,29 @@
 package txmark
 
-import "context"
+import (
+	"context"
+	"sync/atomic"
+)
 
 // Carried is the context key under which package uow stores its transactions. The value is also
-// non-nil in a context from uow.Detach, which marks the calls that are meant to run outside them.
+// non-nil in a context from [Separate], which marks the calls that are meant to run outside them.
 type Carried struct{}
 
-// Remove returns a context that has neither a transaction nor the mark of uow.Detach. Use it instead
-// of uow.Detach for a context that the application receives.
+type separate struct{}
+
+// Required is set once the process has an ambient database or a guard, which refuse unmarked calls.
+var Required atomic.Bool
+
+// Separate returns a context that carries no transaction, and is marked.
+func Separate(ctx context.Context) context.Context {
+	if ctx.Value(Carried{}) == (separate{}) {
+		return ctx
+	}
+	return context.WithValue(ctx, Carried{}, separate{})
+}
+
+// Remove returns a context that has neither a transaction nor the mark. Use it for a context that the
+// application receives.
 func Remove(ctx context.Context) context.Context {
 	if ctx.Value(Carried{}) == nil {
 		return ctx

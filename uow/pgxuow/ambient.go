@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -32,7 +33,7 @@ type DB struct {
 func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 	err := work.Validate()
 	if err == nil {
-		adapter, router := ambient.RouterOf(work, opts)
+		adapter, router := ambient.RouterOf(work, ambient.Apply(opts))
 		if b, ok := adapter.(beginner); ok {
 			return &DB{b.pool, router}
 		}
@@ -41,17 +42,26 @@ func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 	return &DB{router: ambient.Router{Find: func(context.Context) (ambient.Scope, error) { return ambient.Scope{}, err }}}
 }
 
-// Guard is a hook with which a pool refuses the calls that bypass a unit of work:
+// Guard returns a hook with which a pool refuses the calls that bypass a unit of work:
 //
-//	cfg.PrepareConn = pgxuow.Guard
+//	cfg.PrepareConn = pgxuow.Guard()
 //
 // A call on the pool then fails with [uow.ErrLostContext] if its context carries an open transaction, or if
 // a handler with a transaction or a Do callback makes it. That includes a Do that would begin a second
 // transaction. A context from [uow.Detach] is always accepted. Guard cannot see a call without the context in
 // another goroutine, or on a connection that was acquired earlier.
 //
-// pgx ignores BeforeAcquire if PrepareConn is set. To keep another hook, call it and Guard from one function.
-func Guard(ctx context.Context, _ *pgx.Conn) (bool, error) { return true, ambient.CheckPool(ctx) }
+// A refusal also fails the unit of work of its goroutine, and is logged with [log/slog]. With [uow.LogOnly], the
+// call is only logged.
+//
+// pgx ignores BeforeAcquire if PrepareConn is set. To keep another hook, call both from one function.
+func Guard(opts ...uow.AmbientOption) func(context.Context, *pgx.Conn) (bool, error) {
+	guard := ambient.Guard(ambient.Apply(opts))
+	return func(ctx context.Context, _ *pgx.Conn) (bool, error) {
+		_, err := guard.Route(ctx)
+		return true, err
+	}
+}
 
 // executor is a *pgxpool.Pool or a scoped.
 type executor interface {
@@ -68,7 +78,7 @@ func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 	if scope.Session != nil {
 		return ctx, scoped{scope}, nil
 	}
-	return uow.Detach(ctx), db.pool, err // Guard need not check the call again
+	return txmark.Separate(ctx), db.pool, err // Guard need not check the call again
 }
 
 // Exec is like [pgxpool.Pool.Exec].
@@ -119,20 +129,20 @@ func (db *DB) CopyFrom(ctx context.Context, table pgx.Identifier, columns []stri
 // Begin is like [pgxpool.Pool.Begin]. In a unit of work, it creates a savepoint.
 func (db *DB) Begin(ctx context.Context) (pgx.Tx, error) { return db.BeginTx(ctx, pgx.TxOptions{}) }
 
-// BeginTx is like [pgxpool.Pool.BeginTx]. In a unit of work, it creates a savepoint, checks the isolation
-// level as [uow.At] does, and ignores the other options.
+// BeginTx is like [pgxpool.Pool.BeginTx]. In a unit of work, it creates a savepoint, and checks the
+// isolation level as [uow.At] does. The other options are not enforced.
 func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 	scope, err := db.router.Route(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if scope.Session == nil {
-		return db.pool.BeginTx(uow.Detach(ctx), opts)
+		return db.pool.BeginTx(txmark.Separate(ctx), opts)
 	}
 	if err := scope.Tx.CheckIsolation(ctx, stricterLevels[opts.IsoLevel]); err != nil {
 		return nil, err
 	}
-	return scoped{scope}.Begin(ctx)
+	return scoped{scope}.begin(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
 }
 
 // stricterLevels has the levels that a transaction may lack.

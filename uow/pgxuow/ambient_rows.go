@@ -80,7 +80,7 @@ func (r *yieldingRows) Err() error {
 	if r.err != nil {
 		return r.err
 	}
-	return r.Rows.Err()
+	return r.scope.Observe(r.Rows.Err())
 }
 
 func (r *yieldingRows) CommandTag() pgconn.CommandTag {
@@ -152,8 +152,7 @@ func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) 
 	if done, err := r.unlessYielded(streamed); done {
 		return err
 	}
-	top := ambient.Scope{Session: r.scope.Session, Tx: r.scope.Tx}
-	return r.failIf(top.Use(context.Background(), ambient.Read, func() (ambient.Reader, error) { return nil, buffered(r.conn.TypeMap()) }))
+	return r.failIf(r.scope.Use(context.Background(), ambient.Read, func() (ambient.Reader, error) { return nil, buffered(r.conn.TypeMap()) }))
 }
 
 func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {

@@ -16,8 +16,8 @@ import (
 // is also the pgx.Tx of that savepoint.
 type scoped struct{ scope ambient.Scope }
 
-func (s scoped) run(ctx context.Context, kind ambient.Kind, fn func(pgx.Tx) (ambient.Reader, error)) error {
-	return mapDone(s.scope.Run(ctx, kind, func(native any) (ambient.Reader, error) { return fn(native.(pgx.Tx)) }))
+func (s scoped) run(ctx context.Context, statement ambient.Statement, fn func(pgx.Tx) (ambient.Reader, error)) error {
+	return mapDone(s.scope.Run(ctx, statement, func(native any) (ambient.Reader, error) { return fn(native.(pgx.Tx)) }))
 }
 
 func mapDone(err error) error {
@@ -28,7 +28,7 @@ func mapDone(err error) error {
 }
 
 func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	err = s.run(ctx, ambient.KindOf(sql, false), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+	err = s.run(ctx, ambient.Classify(sql, false), func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		tag, err = tx.Exec(ctx, sql, args...)
 		return nil, err
 	})
@@ -37,7 +37,7 @@ func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.C
 
 func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	r := &yieldingRows{scope: s.scope}
-	err := s.run(ctx, ambient.KindOf(sql, true), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+	err := s.run(ctx, ambient.Classify(sql, true), func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		if r.Rows, err = tx.Query(ctx, sql, args...); err != nil { //nolint:sqlclosecheck // the caller closes them
 			return nil, err
 		}
@@ -56,12 +56,14 @@ func (s scoped) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 }
 
 func (s scoped) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
-	kind := ambient.Read
+	batch := ambient.Statement{Kind: ambient.Read}
 	for _, queued := range b.QueuedQueries {
-		kind = max(kind, ambient.KindOf(queued.SQL, true))
+		if statement := ambient.Classify(queued.SQL, true); statement.Kind > batch.Kind {
+			batch = statement
+		}
 	}
-	results := &busyBatch{}
-	err := s.run(ctx, kind, func(tx pgx.Tx) (ambient.Reader, error) {
+	results := &busyBatch{scope: s.scope}
+	err := s.run(ctx, batch, func(tx pgx.Tx) (ambient.Reader, error) {
 		results.BatchResults = tx.SendBatch(ctx, b)
 		return &results.busy, nil
 	})
@@ -76,18 +78,19 @@ func (s scoped) CopyFrom(ctx context.Context, table pgx.Identifier, columns []st
 	var native pgx.Tx
 	copying := new(busy)
 	defer copying.done.Store(true)
-	err := s.run(ctx, ambient.Write, func(tx pgx.Tx) (ambient.Reader, error) {
+	err := s.run(ctx, ambient.Statement{Kind: ambient.Write}, func(tx pgx.Tx) (ambient.Reader, error) {
 		native = tx
 		return copying, nil
 	})
 	if err != nil {
 		return 0, err
 	}
-	return native.CopyFrom(ctx, table, columns, source)
+	n, err := native.CopyFrom(ctx, table, columns, source)
+	return n, s.scope.Observe(err)
 }
 
 func (s scoped) Prepare(ctx context.Context, name, sql string) (prepared *pgconn.StatementDescription, err error) {
-	err = s.run(ctx, ambient.Read, func(tx pgx.Tx) (_ ambient.Reader, err error) {
+	err = s.run(ctx, ambient.Statement{Kind: ambient.Read}, func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		prepared, err = tx.Prepare(ctx, name, sql)
 		return nil, err
 	})
@@ -95,7 +98,11 @@ func (s scoped) Prepare(ctx context.Context, name, sql string) (prepared *pgconn
 }
 
 func (s scoped) Begin(ctx context.Context) (pgx.Tx, error) {
-	inner, err := s.scope.Begin(ctx, ambient.SavepointOptions{})
+	return s.begin(ctx, ambient.SavepointOptions{})
+}
+
+func (s scoped) begin(ctx context.Context, opts ambient.SavepointOptions) (pgx.Tx, error) {
+	inner, err := s.scope.Begin(ctx, opts)
 	if err != nil {
 		return nil, mapDone(err)
 	}
@@ -143,12 +150,13 @@ func (b *busy) Yield(context.Context) error {
 
 type busyBatch struct {
 	pgx.BatchResults
-	busy busy
+	scope ambient.Scope
+	busy  busy
 }
 
 func (b *busyBatch) Close() error {
 	defer b.busy.done.Store(true)
-	return b.BatchResults.Close()
+	return b.scope.Observe(b.BatchResults.Close())
 }
 
 type failedBatch struct{ err error }

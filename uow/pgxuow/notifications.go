@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // Pool implements [notify.Driver].
@@ -17,7 +18,7 @@ func (b beginner) Pool() any { return b.pool }
 
 // ExecOnPool implements [notify.Driver].
 func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
-	_, err := b.pool.Exec(ctx, statement)
+	_, err := b.pool.Exec(txmark.Separate(ctx), statement) // see Guard
 	return err
 }
 

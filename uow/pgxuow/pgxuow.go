@@ -27,6 +27,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -59,7 +60,7 @@ func (b beginner) Validate() error {
 // reset when only the caller's transaction was read-only. Connections in use are closed when they
 // are released.
 func (b beginner) Renew(ctx context.Context) {
-	ctx, writes := uow.Detach(ctx), false
+	ctx, writes := txmark.Separate(ctx), false
 	query := `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
 	if err := b.pool.QueryRow(ctx, query, pgx.QueryExecModeSimpleProtocol).Scan(&writes); err != nil || !writes {
 		b.pool.Reset()
@@ -90,7 +91,7 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 
 // Look runs a query on the pool. It takes one round trip in pgx's pooler-safe exec modes.
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	conn, err := b.acquire(uow.Detach(ctx)) // see Guard
+	conn, err := b.acquire(txmark.Separate(ctx)) // see Guard
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // Ping pings the database through the pool, or over a temporary connection if ctx asks for that;
@@ -26,7 +26,7 @@ func (b beginner) Ping(ctx context.Context) error {
 			return err
 		}
 	}
-	conn, err := b.acquire(uow.Detach(ctx)) // see Guard
+	conn, err := b.acquire(txmark.Separate(ctx)) // see Guard
 	if err != nil {
 		return err
 	}

@@ -85,6 +85,7 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 			return on.QueryRowContext(ctx, read).Scan(new(string))
 		}
 	}
+	require.NoError(b, use(b.Context(), false, true)) // a row to read
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: inboxstore.New(f.work), InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }},
 	})

@@ -131,8 +131,6 @@ func TestA29_PreparedStatementsFollowEachCall(t *testing.T) {
 					}
 					exec(ctx, atStartup, "a")
 					exec(ctx, inHandler, "b")
-					_, err := atStartup.Exec("lost")
-					require.ErrorIs(t, err, uow.ErrLostContext)
 					tx, err := db.BeginTx(ctx, nil)
 					require.NoError(t, err)
 					exec(context.Background(), tx.Stmt(atStartup), "rolled back") //nolint:sqlclosecheck // ends with tx
@@ -141,6 +139,10 @@ func TestA29_PreparedStatementsFollowEachCall(t *testing.T) {
 				}))
 			}
 			defer inHandler.Close()
+			require.ErrorIs(t, f.work.Do(ctx, func(context.Context) error {
+				_, err := atStartup.Exec("lost")
+				return err
+			}), uow.ErrLostContext)
 			exec(ctx, inHandler, "c")
 			for _, end := range []func(*sql.Tx) error{(*sql.Tx).Rollback, (*sql.Tx).Commit} {
 				tx, err := db.Begin()
@@ -330,7 +332,6 @@ func TestA29_NativeBatchAndCopy(t *testing.T) {
 			require.Equal(t, outcome, f.work.Do(t.Context(), func(ctx context.Context) error {
 				batch := &pgx.Batch{}
 				batch.Queue(`SELECT 1`)
-				require.ErrorIs(t, db.SendBatch(context.Background(), batch).Close(), uow.ErrLostContext)
 				results := db.SendBatch(ctx, batch)
 				require.ErrorContains(t, fromPgx(db).exec(ctx, insert("busy")), "close the batch results")
 				require.NoError(t, results.Close())
@@ -339,6 +340,7 @@ func TestA29_NativeBatchAndCopy(t *testing.T) {
 			}))
 		}
 		write(t.Context())
+		require.ErrorIs(t, f.work.Do(t.Context(), func(context.Context) error { return db.SendBatch(context.Background(), &pgx.Batch{}).Close() }), uow.ErrLostContext)
 		require.Equal(t, []string{"a", "a", "b", "b"}, f.committed(t))
 	})
 }

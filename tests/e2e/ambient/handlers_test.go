@@ -107,11 +107,16 @@ func TestA29_JoinedHandlerChargesOnce(t *testing.T) {
 			require.NoError(t, err)
 			publisher, err := wmsql.NewPublisher(f.pool, wmsql.PublisherConfig{SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}}, nil)
 			require.NoError(t, err)
-			var left sync.Once
+			var lose, left sync.Once
 			log := f.serve(t, func(r *router.Router) {
 				joined := router.Configure(subscriber, router.SubscriberConfig{Joiner: wmsqluow.Joiner})
 				r.AddConsumerHandler("billing", topic, joined, failing(func(ctx context.Context, order string) error {
-					assert.ErrorIs(t, plainRepository(db)(context.Background(), "lost"), uow.ErrLostContext)
+					if order == ids[2] {
+						lose.Do(func() {
+							assert.NoError(t, plainRepository(db)(ctx, "half"))
+							assert.ErrorIs(t, plainRepository(db)(context.Background(), "lost"), uow.ErrLostContext)
+						})
+					}
 					if order == ids[1] {
 						left.Do(func() { // this run must fail, because it leaves its transaction open
 							tx, err := db.BeginTx(ctx, nil)
@@ -140,16 +145,14 @@ func TestA29_LeasedHandlerUsesThePool(t *testing.T) {
 				assert.NoError(t, db.save(msg.Context(), "a"))
 				assert.NoError(t, db.save(context.Background(), "b"), "there is no transaction to lose")
 				assert.ErrorIs(t, f.work.Do(msg.Context(), func(ctx context.Context) error {
-					assert.ErrorIs(t, db.save(msg.Context(), "lost"), uow.ErrLostContext)
 					assert.NoError(t, db.save(ctx, "rolled back"))
-					return errInjected
-				}), errInjected)
+					return db.save(msg.Context(), "lost")
+				}), uow.ErrLostContext)
 				return nil
 			})
 		})
 		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
-		require.Equal(t, []string{"a", "b"}, f.committed(t))
-		require.NotContains(t, log.String(), "context_lost")
+		require.Equal(t, []string{"a", "b"}, f.committed(t), log)
 	})
 }
 
@@ -179,7 +182,7 @@ func TestA29_MisuseEndsInADeadMessage(t *testing.T) {
 							_ = tx.rollback(ctx)
 							return output, nil
 						case "lost":
-							return nil, lose()
+							_ = lose()
 						}
 						return output, tx.commit(ctx)
 					})
@@ -227,9 +230,9 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 		})
 		require.Eventually(t, func() bool { return queue.Acks() == 3 }, patience, tick)
 		require.Equal(t, orders(3), f.committed(t))
-		require.Equal(t, len(sites), log.Count("info", "context_lost"), log)
+		require.Equal(t, len(sites), log.Count("error", "context_lost"), log)
 		for _, site := range sites {
-			require.True(t, log.Has("info", "context_lost", site), site)
+			require.True(t, log.Has("error", "context_lost", site), site)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"testing"
 	"time"
@@ -79,7 +80,7 @@ func newFixture(t testing.TB, driver string, connections int) *fixture {
 func openNative(t testing.TB, dsn string, connections int) *pgxpool.Pool {
 	cfg, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
-	cfg.MaxConns, cfg.PrepareConn = int32(connections), pgxuow.Guard
+	cfg.MaxConns, cfg.PrepareConn = int32(connections), pgxuow.Guard()
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
@@ -114,7 +115,7 @@ func insert(order string) string { return `INSERT INTO charges (order_id) VALUES
 // nextLine returns the end of the call site on the line after its own.
 func nextLine() string {
 	_, file, line, _ := runtime.Caller(1)
-	return fmt.Sprintf("%s:%d", file, line+1)
+	return fmt.Sprintf("ambient/%s:%d", filepath.Base(file), line+1)
 }
 
 // database is the part that database/sql and pgx have in common. Commit and rollback are set for a transaction.

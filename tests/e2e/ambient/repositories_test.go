@@ -118,13 +118,13 @@ func TestA29_LibrariesJoinTheTransaction(t *testing.T) {
 			for _, outcome := range []error{errInjected, nil} {
 				require.Equal(t, outcome, f.work.Do(t.Context(), func(ctx context.Context) error {
 					require.NoError(t, charge(ctx, "a"), name)
-					site := nextLine()
-					err := charge(context.Background(), "lost")
-					require.ErrorIs(t, err, uow.ErrLostContext, name)
-					require.Regexp(t, `\(at \S*repositories_test.go:\d+, called from \S*`+site, err.Error(), "the library's frames are left out")
 					return outcome
 				}), name)
 			}
+			site := nextLine()
+			err := f.work.Do(t.Context(), func(context.Context) error { return charge(context.Background(), "lost") })
+			require.ErrorIs(t, err, uow.ErrLostContext, name)
+			require.Regexp(t, `^ambient/repositories_test.go:\d+, called from `+site+`: `, err.Error(), "the library's frames are left out")
 			require.NoError(t, charge(t.Context(), "b"), name)
 			require.Equal(t, []string{"a", "b"}, f.committed(t), name)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
@@ -58,27 +59,31 @@ func TestA29_DatabaseCanBeCreatedInsideTheUnitOfWork(t *testing.T) {
 func TestA29_LostContextIsRefusedWithItsCallSite(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
 		db, lost := f.open(t), context.Background()
-		refused := func(site string, err error) {
+		refused := func(site string, call func() error) {
 			t.Helper()
-			require.ErrorIs(t, err, uow.ErrLostContext)
-			require.ErrorContains(t, err, site)
-		}
-		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
-			site := nextLine()
-			refused(site, db.exec(lost, insert("a")))
-			site = nextLine()
-			refused(site, db.save(lost, "a"))
-			site = nextLine()
-			_, err := db.list(lost)
-			refused(site, err)
-			site = nextLine()
-			refused(site, deep(300, func() error { return db.exec(lost, insert("a")) }))
-			if f.driver != "sqlite" { // the second transaction would wait for the first
-				site = nextLine()
-				refused(site, f.work.Do(lost, func(ctx context.Context) error { return db.exec(ctx, insert("a")) }))
+			var ignored error
+			failure := f.work.Do(t.Context(), func(ctx context.Context) error {
+				ignored = call()
+				return db.exec(ctx, insert("half"))
+			})
+			for _, err := range []error{ignored, failure} {
+				require.ErrorIs(t, err, uow.ErrLostContext)
+				require.ErrorContains(t, err, site)
 			}
-			return db.exec(ctx, insert("b"))
-		}))
+		}
+		site := nextLine()
+		refused(site, func() error { return db.exec(lost, insert("a")) })
+		site = nextLine()
+		refused(site, func() error { return db.save(lost, "a") })
+		site = nextLine()
+		refused(site, func() error { _, err := db.list(lost); return err })
+		site = nextLine()
+		refused(site, func() error { return deep(300, func() error { return db.exec(lost, insert("a")) }) })
+		if f.driver != "sqlite" { // the second transaction would wait for the first
+			site = nextLine()
+			refused(site, func() error { return f.work.Do(lost, func(ctx context.Context) error { return db.save(ctx, "a") }) })
+		}
+		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return db.save(ctx, "b") }))
 		require.Equal(t, []string{"b"}, f.committed(t))
 	})
 }
@@ -113,10 +118,7 @@ func TestA29_EndedAndForeignTransactionsAreRefused(t *testing.T) {
 				require.NoError(t, db.exec(context.Background(), insert("after")))
 			})
 		}))
-		require.NoError(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
-			require.ErrorIs(t, db.exec(ctx, insert("other")), uow.ErrNoTransaction)
-			return nil
-		}))
+		require.ErrorIs(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error { return db.exec(ctx, insert("other")) }), uow.ErrNoTransaction)
 		require.Equal(t, []string{"after"}, f.committed(t))
 	})
 }
@@ -136,7 +138,7 @@ func TestA29_GuardRefusesThePool(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, "pgxpool", 4)
 	pool := fromPgx(f.native)
-	require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+	require.ErrorIs(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 		for _, ctx := range []context.Context{ctx, context.Background()} {
 			site := nextLine()
 			err := pool.exec(ctx, insert("lost"))
@@ -154,6 +156,10 @@ func TestA29_GuardRefusesThePool(t *testing.T) {
 		go func() { elsewhere <- pool.exec(ctx, insert("lost")) }()
 		require.ErrorIs(t, <-elsewhere, uow.ErrLostContext)
 		return pool.exec(uow.Detach(ctx), insert("a"))
+	}), uow.ErrLostContext)
+	require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+		_, err := pgxuow.Guard(uow.LogOnly())(ctx, nil)
+		return errors.Join(err, pgxuow.Pool(f.native).(notify.Driver).ExecOnPool(ctx, "SELECT 1"))
 	}))
 	require.NoError(t, pool.exec(t.Context(), insert("b")))
 	require.Equal(t, []string{"a", "b"}, f.committed(t))

@@ -2,193 +2,25 @@ package ambient
 
 import (
 	"context"
+	"database/sql"
 	"errors"
-	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func publish(ctx context.Context, outbox *outboxstore.Store, id string) error {
 	return outbox.Publisher().Publish("charged", message.NewMessageWithContext(ctx, id, []byte(id)))
-}
-
-// program is a random user of one transaction, together with the outcome that it would have on a pool.
-type program struct {
-	t      *rapid.T
-	db     database
-	work   *uow.UnitOfWork
-	outbox *outboxstore.Store
-
-	writes  []*write
-	open    []*part // the transactions from begin
-	readers []reader
-	// mayFail is set once a rollback has covered a write that would survive on a pool.
-	mayFail bool
-}
-
-// part is a transaction from begin, or a nested Do.
-type part struct {
-	parent  *part
-	tx      database
-	created int // number of earlier writes
-}
-
-type write struct {
-	owner           *part
-	order           string
-	message, undone bool
-}
-
-type reader struct {
-	rows
-	want []string
-}
-
-func (p *part) contains(inner *part) bool {
-	return inner != nil && (inner == p || p.contains(inner.parent))
-}
-
-func (p *program) charges() (orders []string) {
-	for _, w := range p.writes {
-		if !w.undone && !w.message {
-			orders = append(orders, w.order)
-		}
-	}
-	return orders
-}
-
-// write records the write of send, unless send reports an error.
-func (p *program) write(owner *part, message bool, send func(order string) error) {
-	w := &write{owner: owner, order: fmt.Sprintf("%04d", len(p.writes)), message: message}
-	err := send(w.order)
-	if p.check(err); err == nil {
-		p.writes = append(p.writes, w)
-	}
-}
-
-func (p *program) undo(rolledBack *part) {
-	for _, w := range p.writes[rolledBack.created:] {
-		if rolledBack.contains(w.owner) {
-			w.undone = true
-		} else {
-			p.mayFail = true
-		}
-	}
-}
-
-func (p *program) check(err error) {
-	if !p.mayFail {
-		require.NoError(p.t, err)
-	}
-}
-
-// run takes random steps in the callback of in, and then ends the transactions that the callback began.
-func (p *program) run(ctx context.Context, in *part) {
-	for range rapid.IntRange(1, 12).Draw(p.t, "steps") {
-		p.step(ctx, in)
-	}
-	for _, tx := range slices.Clone(p.open) {
-		if tx.parent == in {
-			p.end(ctx, tx)
-		}
-	}
-}
-
-func (p *program) step(ctx context.Context, in *part) {
-	switch step := rapid.SampledFrom([]string{"write", "publish", "begin", "begin", "write in", "write in", "end", "end", "query", "read", "do"}).Draw(p.t, "step"); {
-	case step == "write":
-		p.write(in, false, func(order string) error { return p.db.exec(ctx, insert(order)) })
-	case step == "publish":
-		p.write(in, true, func(order string) error { return publish(ctx, p.outbox, order) })
-	case step == "begin":
-		tx, err := p.db.begin(ctx)
-		if p.check(err); err == nil {
-			p.open = append(p.open, &part{parent: in, tx: tx, created: len(p.writes)})
-		}
-	case step == "write in" && len(p.open) > 0:
-		tx := p.open[rapid.IntRange(0, len(p.open)-1).Draw(p.t, "transaction")]
-		p.write(tx, false, func(order string) error { return tx.tx.exec(ctx, insert(order)) })
-	case step == "end" && len(p.open) > 0:
-		p.end(ctx, p.open[rapid.IntRange(0, len(p.open)-1).Draw(p.t, "transaction")])
-	case step == "query":
-		r, err := p.db.query(ctx, selectCharges)
-		if p.check(err); err == nil {
-			p.readers = append(p.readers, reader{r, p.charges()})
-		}
-	case step == "read" && len(p.readers) > 0:
-		p.read()
-	case step == "do" && (in == nil || in.parent == nil):
-		nested, fails := &part{parent: in, created: len(p.writes)}, rapid.Bool().Draw(p.t, "fails")
-		err := p.work.Do(ctx, func(ctx context.Context) error {
-			if p.run(ctx, nested); fails {
-				return errInjected
-			}
-			return nil
-		})
-		if err != nil {
-			p.undo(nested)
-		}
-		if !errors.Is(err, errInjected) {
-			p.check(err)
-		}
-	}
-}
-
-func (p *program) end(ctx context.Context, tx *part) {
-	p.open = slices.DeleteFunc(p.open, func(other *part) bool { return other == tx })
-	if rapid.IntRange(0, 2).Draw(p.t, "commits") > 0 {
-		err := tx.tx.commit(ctx)
-		if p.check(err); err != nil {
-			p.undo(tx)
-		}
-		return
-	}
-	p.undo(tx)
-	p.check(tx.tx.rollback(ctx))
-}
-
-func (p *program) read() {
-	r := p.readers[0]
-	p.readers = p.readers[1:]
-	got, err := r.rest()
-	if p.check(err); !p.mayFail {
-		require.Equal(p.t, r.want, got)
-	}
-}
-
-// The program continues after every error. It commits exactly the writes that were reported as successful and
-// not rolled back, or nothing. It succeeds unless a rollback covers another write.
-func TestA29_OverlappingTransactionsMatchModel(t *testing.T) {
-	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		db, outbox := f.open(t), outboxstore.New(f.work)
-		rapid.Check(t, func(rt *rapid.T) {
-			require.NoError(rt, f.admin.Clear())
-			p := &program{t: rt, db: db, work: f.work, outbox: outbox}
-			err := f.work.Do(t.Context(), func(ctx context.Context) error {
-				for p.run(ctx, nil); len(p.readers) > 0; {
-					p.read()
-				}
-				return nil
-			})
-			if p.check(err); err != nil {
-				p.writes = nil
-			}
-			require.Equal(rt, p.charges(), f.committed(rt))
-			messages := slices.DeleteFunc(p.writes, func(w *write) bool { return w.undone || !w.message })
-			require.Len(rt, messages, f.count(rt, "outbox_messages"))
-		})
-	})
 }
 
 func TestA29_GoroutinesTakeTurns(t *testing.T) {
@@ -204,8 +36,12 @@ func TestA29_GoroutinesTakeTurns(t *testing.T) {
 						assert.NoError(t, publish(ctx, outbox, id))
 						assert.NoError(t, db.save(ctx, "a"+id))
 						assert.NoError(t, f.work.Do(ctx, func(ctx context.Context) error { return db.exec(ctx, insert("b"+id)) }))
+						assert.ErrorIs(t, f.work.Do(ctx, func(ctx context.Context) error {
+							return errors.Join(db.save(ctx, "undone"), publish(ctx, outbox, "undone"+id), errInjected)
+						}), errInjected)
 						seen, err := db.list(ctx)
 						assert.NoError(t, err)
+						assert.NotContains(t, seen, "undone")
 						assert.Subset(t, seen, []string{"a" + id, "b" + id})
 					}
 				})
@@ -215,6 +51,115 @@ func TestA29_GoroutinesTakeTurns(t *testing.T) {
 		}))
 		require.Len(t, f.committed(t), 2*goroutines*rounds)
 		require.Equal(t, goroutines*rounds, f.count(t, "outbox_messages"))
+	})
+}
+
+// Row locks do not keep transactions apart that share a connection.
+func TestA29_ConcurrentTransactionsLoseNoUpdate(t *testing.T) {
+	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
+		db, query := f.open(t), selectCharges
+		if f.driver != "sqlite" {
+			query += " FOR UPDATE"
+		}
+		require.NoError(t, db.exec(t.Context(), insert("")))
+		extend := func(ctx context.Context, commits bool) {
+			tx, err := db.begin(ctx)
+			require.NoError(t, err)
+			r, err := tx.query(ctx, query)
+			require.NoError(t, err)
+			before, err := r.rest()
+			require.NoError(t, err)
+			require.NoError(t, tx.exec(ctx, `UPDATE charges SET order_id = '`+before[0]+`x'`))
+			if commits {
+				require.NoError(t, tx.commit(ctx))
+			}
+			_ = tx.rollback(ctx)
+		}
+		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			var running sync.WaitGroup
+			for i := range 20 {
+				running.Go(func() { extend(ctx, i%2 == 0) })
+			}
+			running.Wait()
+			return nil
+		}))
+		require.Equal(t, []string{"xxxxxxxxxx"}, f.committed(t))
+	})
+}
+
+func TestA29_ReadOnlyRollbackKeepsOtherWork(t *testing.T) {
+	onDrivers(t, sqlDrivers, func(t *testing.T, f *fixture) {
+		db, called := f.sql(t), false
+		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			reader, err := db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
+			require.NoError(t, err)
+			require.NoError(t, reader.QueryRow(`SELECT count(*) FROM charges`).Scan(new(int)))
+			require.NoError(t, plainRepository(db)(ctx, "a"))
+			require.NoError(t, uow.AfterCommit(ctx, func() { called = true }))
+			return reader.Rollback()
+		}))
+		require.Equal(t, []string{"a"}, f.committed(t))
+		require.True(t, called)
+	})
+}
+
+// A new savepoint keeps the old snapshot, so only the unit of work can retry.
+func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
+	onDrivers(t, []string{"postgres", "pgx", "pgxpool"}, func(t *testing.T, f *fixture) {
+		db, runs := f.open(t), 0
+		require.NoError(t, db.exec(t.Context(), insert("a")))
+		update := func(ctx context.Context) error {
+			tx, err := db.begin(ctx)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = tx.rollback(ctx) }()
+			r, err := tx.query(ctx, `UPDATE charges SET order_id = order_id || 'c' RETURNING order_id`)
+			if err == nil {
+				_, err = r.rest()
+			}
+			if err != nil {
+				return err
+			}
+			return tx.commit(ctx)
+		}
+		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			_, err := db.list(ctx)
+			require.NoError(t, err)
+			if runs++; runs == 1 {
+				require.NoError(t, db.exec(uow.Detach(ctx), `UPDATE charges SET order_id = 'b'`))
+			}
+			for tries := 1; ; tries++ { // the repository's own retry loop
+				if err = update(ctx); f.work.Class(err) != dialect.Retryable {
+					return err
+				}
+				require.Equal(t, 1, tries)
+			}
+		}, uow.At(sql.LevelRepeatableRead), uow.Retry(1)))
+		require.Equal(t, []string{"bc"}, f.committed(t))
+	})
+}
+
+func TestA29_WaitingForAnIdleTransactionEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fixture{admin: databases.Fresh(t, "sqlite")}
+		f.work = uow.New(f.admin.Beginner, f.admin.Dialect)
+		db := f.open(t)
+		require.ErrorContains(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			tx, err := db.begin(ctx)
+			require.NoError(t, err)
+			result := make(chan error, 1)
+			go func() { result <- db.exec(ctx, insert("a")) }()
+			for range 5 { // a busy transaction may take any time
+				time.Sleep(7 * time.Second)
+				require.NoError(t, tx.exec(ctx, insert("b")))
+			}
+			require.Empty(t, result)
+			require.ErrorContains(t, <-result, "idle for 10s")
+			_ = tx.commit(ctx)
+			return nil
+		}), "idle for 10s")
+		require.Empty(t, f.committed(t))
 	})
 }
 
@@ -256,13 +201,25 @@ func TestA29_MisuseCommitsNothing(t *testing.T) {
 				require.NoError(t, db.exec(ctx, insert("b")))
 				_ = tx.rollback(ctx)
 			},
-			"or message that": func(ctx context.Context) {
+			"message or transaction that": func(ctx context.Context) {
 				tx, err := db.begin(ctx)
 				require.NoError(t, err)
 				require.NoError(t, tx.exec(ctx, "SAVEPOINT own"))
 				require.NoError(t, db.exec(ctx, insert("b")))
 				_ = tx.exec(ctx, "ROLLBACK TO SAVEPOINT own")
 				_ = tx.commit(ctx)
+			},
+			"cannot begin or end": func(ctx context.Context) {
+				for _, statement := range []string{"ROLLBACK", "/* early */ commit", "END;", insert("b")} {
+					require.Error(t, db.exec(ctx, statement))
+				}
+			},
+			"also undid": func(ctx context.Context) {
+				tx, err := db.begin(ctx)
+				require.NoError(t, err)
+				_, err = uow.Tx[any](ctx) // its statements are not visible
+				require.NoError(t, err)
+				_ = tx.rollback(ctx)
 			},
 			"was canceled while it ran": func(ctx context.Context) {
 				slow := map[string]string{
@@ -310,11 +267,19 @@ func TestA29_SavepointsEndAsTransactionsDo(t *testing.T) {
 				require.Error(t, err)
 			}
 
-			require.ErrorContains(t, db.exec(ctx, "/* early */ commit"), "cannot begin or commit")
+			// The other write precedes the savepoint of an ORM's nested transaction.
+			tx, err = db.begin(ctx)
+			require.NoError(t, err)
+			require.NoError(t, db.exec(ctx, insert("beside")))
+			for _, statement := range []string{"SAVEPOINT own", insert("undone"), "rollback to savepoint OWN;"} {
+				require.NoError(t, tx.exec(ctx, statement))
+			}
+			require.NoError(t, tx.commit(ctx))
+
 			require.NoError(t, uow.AfterCommit(ctx, func() { called = append(called, "kept") }))
 			return db.exec(ctx, insert("kept"))
 		}))
-		require.Equal(t, []string{"kept"}, f.committed(t))
+		require.Equal(t, []string{"beside", "kept"}, f.committed(t))
 		require.Equal(t, []string{"kept"}, called)
 	})
 }

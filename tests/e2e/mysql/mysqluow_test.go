@@ -5,13 +5,19 @@ import (
 	"database/sql"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
@@ -52,6 +58,7 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 
 	plain := unguarded(t, dsn, "")
 	require.ErrorContains(t, check(t, plain, dialect.MySQL), "REPEATABLE-READ, but the library requires READ COMMITTED on MySQL and MariaDB; open the pool with mysqluow.Open")
+	require.ErrorContains(t, check(t, plain, dialect.MySQL), "lowers the lock timeout")
 	work := uow.New(uow.SQL(plain), dialect.MySQL)
 	require.Equal(t, []string{"deadlocks", "lock wait", "prepared statements"}, checks(work))
 	variable := "transaction_isolation"
@@ -236,4 +243,21 @@ func TestA19_ConnectionToAReplicaIsNotKept(t *testing.T) {
 	require.Equal(t, dialect.Infrastructure, work.Class(err), "%v", err)
 	require.NoError(t, work.Do(t.Context(), write))
 	require.NotEqual(t, before, count(t, db, `SELECT CONNECTION_ID()`))
+}
+
+// An application that keeps the server's lock timeout loses no message.
+func TestA27_LongLockTimeoutOnlyWarns(t *testing.T) {
+	db := openOne(t, servicetest.MySQLDSN(t)+"?innodb_lock_wait_timeout=50")
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+	log := testlog.New()
+	r, err := router.New(router.Config{Inbox: inboxstore.New(uow.New(uow.SQL(db), dialect.MySQL)), Strict: true}, log)
+	require.NoError(t, err)
+	r.AddConsumerHandler("billing", "orders", router.Configure(fake.NewQueue(1, 1), router.SubscriberConfig{Ordered: router.Off}),
+		func(*message.Message) error { return nil })
+	ended := make(chan error, 1)
+	go func() { ended <- r.Run(t.Context()) }()
+	require.Eventually(t, func() bool { return len(ended) > 0 || r.Ready(t.Context()) == nil }, time.Minute, 10*time.Millisecond)
+	require.NoError(t, r.Close())
+	require.NoError(t, <-ended)
+	require.True(t, log.Has("error", "database_setting_disrupts_delivery", "innodb_lock_wait_timeout is 50"), log)
 }

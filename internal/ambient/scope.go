@@ -1,0 +1,144 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+// Scope is the part of a transaction to which a call belongs. The zero value stands for the pool.
+type Scope struct {
+	Session   *Session
+	Tx        Transaction
+	Savepoint *Savepoint // nil at the top level
+}
+
+// StallTimeout is how long a call waits for other code that holds the transaction but runs no statement.
+// That code may be waiting for the call.
+const StallTimeout = 10 * time.Second
+
+var (
+	errControl = errors.New("uow: a statement cannot begin or end a transaction inside a unit of work; use the database's BeginTx or Begin method")
+	errStalled = fmt.Errorf("uow: another goroutine has left its transaction or nested Do idle for %s in the same unit of work; "+
+		"end it before waiting for other goroutines, or let them use it", StallTimeout)
+)
+
+// Run runs a statement of the application in its turn. fn receives the driver's transaction, and returns
+// the statement's result if that stays open.
+func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any) (Reader, error)) error {
+	session := s.Session
+	return s.Use(ctx, statement.Kind, func() (Reader, error) {
+		if statement.Kind == Control {
+			return nil, session.fail(errControl, nil)
+		}
+		if !s.Savepoint.allows(statement) {
+			return nil, session.fail(ErrForeignWrite, nil)
+		}
+		native, err := s.Tx.Native()
+		if err != nil {
+			return nil, err
+		}
+		reader, err := fn(native)
+		if err != nil && ctx.Err() != nil {
+			// SQLite has rolled back the transaction, and would commit each further statement separately.
+			// The cause is not wrapped, because the unit of work itself was not canceled.
+			_ = session.fail(fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error()), nil)
+		}
+		return reader, s.Observe(err)
+	})
+}
+
+// Observe returns the error of a statement or its rows. After a serialization failure or a deadlock, it
+// makes the whole unit of work fail, because a savepoint cannot renew the snapshot or free earlier locks.
+func (s Scope) Observe(err error) error {
+	if err != nil && s.Session != nil && s.Tx.Conflicts(err) {
+		cause := err
+		s.Session.conflict.CompareAndSwap(nil, &cause)
+	}
+	return err
+}
+
+// Use calls fn in a turn, when the connection is free.
+func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (err error) {
+	session := s.Session
+	if err := s.enter(ctx); err != nil {
+		return err
+	}
+	defer session.give()
+	if err := s.Tx.Ended(); err != nil {
+		return err
+	}
+	if err := session.settle(ctx); err != nil {
+		return err
+	}
+	own := s.Savepoint
+	explicit := own != nil && !own.Callback // the context of a callback outlives its savepoint
+	if explicit && own.ended {
+		return sql.ErrTxDone
+	}
+	for _, sp := range session.open {
+		switch {
+		case sp.contains(own):
+			sp.wrote = sp.wrote || kind != Read
+		case kind != Read, explicit: // a read in a transaction may take locks, which a rollback frees
+			sp.foreign++
+		}
+	}
+	session.calls++
+	session.reader, err = fn()
+	return err
+}
+
+// enter takes the turn when no other goroutine has a savepoint open. Row locks cannot keep transactions
+// apart that share a connection, so they must not interleave.
+func (s Scope) enter(ctx context.Context) error {
+	session := s.Session
+	var goroutine uint64
+	for idleSince := -1; ; {
+		if err := session.take(ctx); err != nil {
+			return err
+		}
+		if session.ended || !s.mustWait(&goroutine) {
+			return nil
+		}
+		if idleSince == session.calls {
+			defer session.give()
+			return session.fail(errStalled, nil)
+		}
+		if session.changed == nil {
+			session.changed = make(chan struct{})
+		}
+		changed, calls := session.changed, session.calls
+		session.give()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		case <-time.After(StallTimeout):
+			idleSince = calls
+		}
+	}
+}
+
+// mustWait reports whether another goroutine has begun a savepoint since that of s. goroutine caches the
+// caller's ID.
+func (s Scope) mustWait(goroutine *uint64) bool {
+	for _, sp := range slices.Backward(s.Session.open) {
+		switch {
+		case sp.contains(s.Savepoint), s.Session.fault != nil:
+			return false
+		case sp.ended, sp.canceled():
+			continue
+		case *goroutine == 0:
+			*goroutine = introspect.Goroutine()
+		}
+		if sp.goroutine != *goroutine {
+			return true
+		}
+	}
+	return false
+}

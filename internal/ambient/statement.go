@@ -1,0 +1,61 @@
+package ambient
+
+import "strings"
+
+// Kind describes a statement's effect on its transaction.
+type Kind int
+
+// The kinds of statements. A batch has the greatest kind of its statements.
+const (
+	Read    Kind = iota // a rollback does not change its outcome
+	Write               // any statement of no other kind
+	Mark                // creates a savepoint with SQL, as the nested transactions of ORMs do
+	Undo                // rolls back to such a savepoint
+	Control             // begins or ends a transaction
+)
+
+// Statement is a classified statement.
+type Statement struct {
+	Kind Kind
+	name string // of the savepoint, for Mark and Undo
+}
+
+// Classify classifies a statement by its first keyword. Only a SELECT whose rows are returned is a read.
+func Classify(sql string, returnsRows bool) Statement {
+	word, rest := keyword(sql)
+	is := func(keyword string) bool { return strings.EqualFold(word, keyword) }
+	switch {
+	case is("SELECT") && returnsRows:
+		return Statement{Kind: Read}
+	case is("BEGIN"), is("START"), is("COMMIT"), is("END"), is("ABORT"):
+		return Statement{Kind: Control}
+	case !is("SAVEPOINT") && !is("ROLLBACK"):
+		return Statement{Kind: Write}
+	}
+	words := strings.Fields(strings.ToUpper(strings.TrimRight(rest, "; \t\r\n")))
+	switch n := len(words); {
+	case n > 0 && is("SAVEPOINT"):
+		return Statement{Mark, words[n-1]}
+	case n > 1 && (words[0] == "TO" || words[1] == "TO"): // ROLLBACK [WORK] TO [SAVEPOINT] name
+		return Statement{Undo, words[n-1]}
+	}
+	return Statement{Kind: Control}
+}
+
+// keyword splits off the first word of a statement. It skips comments, with which sqlc begins each query.
+func keyword(sql string) (word, rest string) {
+	for {
+		sql = strings.TrimLeft(sql, " \t\r\n(")
+		switch {
+		case strings.HasPrefix(sql, "--"):
+			_, sql, _ = strings.Cut(sql, "\n")
+		case strings.HasPrefix(sql, "/*"):
+			_, sql, _ = strings.Cut(sql, "*/")
+		default:
+			if end := strings.IndexAny(sql, " \t\r\n(;*"); end >= 0 {
+				return sql[:end], sql[end:]
+			}
+			return sql, ""
+		}
+	}
+}
