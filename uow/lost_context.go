@@ -49,8 +49,5 @@ func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err erro
 			err = errors.Join(refusal, err)
 		}
 	}()
-	if t.request != nil {
-		return introspect.CallInHandler(ctx, fn)
-	}
-	return introspect.CallInUnit(ctx, fn)
+	return introspect.CallInUnit(ctx, t.request != nil, fn)
 }

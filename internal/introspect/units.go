@@ -8,23 +8,33 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 )
 
 // This file finds the callback of a unit of work on the call stack. The stack is the only evidence of
 // that callback if its context was not passed on.
 
-// CallInUnit calls fn in a frame that [Enclosing] recognizes as a unit of work.
-//
-//go:noinline
-func CallInUnit(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
+// running counts the calls of [CallInUnit] in the process. Without any, no stack needs to be read.
+var running atomic.Int64
 
-// CallInHandler is [CallInUnit] for the transaction of a handler.
-//
+// CallInUnit calls fn in a frame that [Enclosing] recognizes. handler is set for the transaction of a handler.
+func CallInUnit(ctx context.Context, handler bool, fn func(context.Context) error) error {
+	running.Add(1)
+	defer running.Add(-1)
+	if handler {
+		return inHandler(ctx, fn)
+	}
+	return inUnit(ctx, fn)
+}
+
 //go:noinline
-func CallInHandler(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
+func inUnit(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
+
+//go:noinline
+func inHandler(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
 
 // The return addresses of the two calls. Comparing addresses avoids a symbol lookup for each frame.
-var unitFrame, handlerFrame = frameOf(CallInUnit), frameOf(CallInHandler)
+var unitFrame, handlerFrame = frameOf(inUnit), frameOf(inHandler)
 
 func frameOf(call func(context.Context, func(context.Context) error) error) uintptr {
 	var frame [1]uintptr
@@ -38,6 +48,9 @@ func frameOf(call func(context.Context, func(context.Context) error) error) uint
 // Enclosing reports whether this goroutine is running the callback of a unit of work, and whether one
 // of those units belongs to a handler.
 func Enclosing() (unit, handler bool) {
+	if running.Load() == 0 {
+		return false, false
+	}
 	var buffer [128]uintptr
 	for skip, n := 2, len(buffer); n == len(buffer); skip += n {
 		n = runtime.Callers(skip, buffer[:])

@@ -29,6 +29,18 @@ func BenchmarkAmbient(b *testing.B) {
 			b.Run("handler", func(b *testing.B) { compare(b, direct.handle, routed.handle) })
 			b.Run("outside", func(b *testing.B) { compare(b, direct.outside, routed.outside) })
 			b.Run("outside read", func(b *testing.B) { compare(b, direct.read, routed.read) })
+			b.Run("outside read while busy", func(b *testing.B) { // each call then reads its call stack
+				began := make(chan struct{})
+				go func() {
+					_ = uow.NewMemory().Do(b.Context(), func(ctx context.Context) error {
+						close(began)
+						<-ctx.Done()
+						return nil
+					})
+				}()
+				<-began
+				compare(b, direct.read, routed.read)
+			})
 		})
 	}
 }
@@ -44,7 +56,9 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 	var use func(ctx context.Context, inHandler, writes bool) error
 	if f.native != nil {
 		if !ambient { // without Guard
-			pool, err := pgxpool.New(b.Context(), f.admin.DSN)
+			cfg := f.native.Config()
+			cfg.PrepareConn = nil
+			pool, err := pgxpool.NewWithConfig(b.Context(), cfg)
 			require.NoError(b, err)
 			b.Cleanup(pool.Close)
 			f.native, f.work = pool, uow.New(pgxuow.Pool(pool), f.admin.Dialect)
