@@ -162,7 +162,7 @@ var handlerPatterns = []pattern{
 		a.AddHandler("handler", "in", a.subscriber("handler"), "out", eventLog{a}, echo)
 	}},
 	{
-		name: "second broker with a route", plain: "a b c", noKills: true, guide: "Routes:", // the event log does not deduplicate
+		name: "second broker with a route", plain: "a b c", noKills: true, guide: "Config.Routes", // the event log does not deduplicate
 		configure: func(a *app, cfg *router.Config) {
 			cfg.Publisher, cfg.Routes = nil, []router.Route{{Topics: []string{"out"}, Publisher: eventLog{a}}}
 		},
