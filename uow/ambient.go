@@ -24,7 +24,7 @@ import (
 //     takes none, the call fails with [ErrLostContext]. The error names the call site. It also fails in
 //     a Do that was given such a context.
 //   - If the transaction in the context has ended or is on another pool, the call fails.
-//   - Otherwise the call runs on the pool. That includes leased handlers and contexts from [Detach].
+//   - Otherwise the call runs on the pool. That includes leased handlers, and contexts from a later call of [Detach].
 //
 // A refused call also fails its unit of work, even if the caller ignores the error. The event context_lost
 // is logged once for each path of calls: with the router's logger while a handler has a transaction, and
@@ -42,13 +42,17 @@ import (
 //
 // Statements from several goroutines run one at a time, and so do those of the stores. While a goroutine has a
 // *sql.Tx or a nested Do open, the others wait. If a statement needs the connection while rows are open, the
-// remaining rows are read into memory. Do not use the transaction from [Tx] beside other goroutines.
+// remaining rows are read into memory.
+//
+// Statements on the transaction from [Tx] are not coordinated. Do not run them beside other goroutines, or
+// while a *sql.Tx of Ambient is open, whose rollback would undo them.
 //
 // The unit of work fails in these cases:
 //
 //   - A rollback undoes work that was done beside the *sql.Tx, or without the context of the nested Do. A query
 //     that begins with SELECT does not count as such work, even if it calls a function that writes.
 //   - A *sql.Tx is left open, or stays idle for 10 seconds while another goroutine waits for it.
+//   - A *sql.Tx that overlaps other work writes in a goroutine that did not begin it.
 //   - A statement is canceled while it runs.
 //   - A statement begins with a keyword such as BEGIN or COMMIT.
 //   - A statement has a serialization failure or a deadlock. The unit of work is retried as usual.

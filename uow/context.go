@@ -31,6 +31,7 @@ type tx struct {
 	delivered bool
 	whole     *tx                             // set if this is one handler's use of a shared transaction; see [Lend]
 	lostAt    string                          // the call site of Do, if it had lost the context of an enclosing unit of work
+	refused   atomic.Pointer[ambient.Refusal] // a call with this transaction's context was refused
 	turns     atomic.Pointer[ambient.Session] // see session
 	nested    atomic.Int32                    // number of open savepoints
 	done      atomic.Bool                     // ended; contexts that outlive it can no longer use it
@@ -52,6 +53,19 @@ type carried struct {
 	savepoint *ambient.Savepoint // of the nested Do or Join, if tx has a session
 }
 
+// savepointOf returns the savepoint of t to which the context belongs, or nil.
+func (c *carried) savepointOf(t *tx) *ambient.Savepoint {
+	for ; c != nil; c = c.outer {
+		if c.tx.root() == t.root() {
+			return c.savepoint
+		}
+	}
+	return nil
+}
+
+// Fail implements [ambient.Carrier].
+func (c *carried) Fail(refusal *ambient.Refusal) { c.tx.refused.Store(refusal) }
+
 // HasOpen implements [ambient.Carrier].
 func (c *carried) HasOpen() bool { return c != nil && !c.tx.done.Load() }
 
@@ -66,7 +80,7 @@ func carry(ctx context.Context, t *tx) context.Context {
 	if outer != nil && outer.tx == t {
 		return ctx
 	}
-	return context.WithValue(ctx, contextKey{}, &carried{tx: t, outer: outer})
+	return context.WithValue(ctx, contextKey{}, &carried{tx: t, outer: outer, savepoint: outer.savepointOf(t)})
 }
 
 func innermost(ctx context.Context) *tx {
@@ -132,7 +146,8 @@ func (w *UnitOfWork) open(ctx context.Context) (*tx, error) {
 // publisher's context.
 //
 // The result also marks a separate write as deliberate: [Ambient] runs it on the pool, and no lost context is
-// reported. A context without a transaction is marked too, if Detach is called in a unit of work or after Ambient.
+// reported. A context without a transaction is marked too, if Detach is called in a unit of work or after
+// Ambient or pgxuow.Guard.
 //
 // A goroutine that outlives a handler cannot use its transaction, and most transports cancel the
 // message's context after the ack. Before starting such a goroutine, create its context with
@@ -192,7 +207,7 @@ func Tx[T any](ctx context.Context) (T, error) {
 // AfterCommit returns [ErrJoined] in a joined transaction, and [ErrNoTransaction] if ctx carries no
 // transaction.
 func AfterCommit(ctx context.Context, fn func()) error {
-	return innermost(ctx).afterEnd(func(committed bool) {
+	return innermost(ctx).afterEnd(ctx, func(committed bool) {
 		if committed {
 			fn()
 		}
@@ -205,10 +220,10 @@ func AfterCommit(ctx context.Context, fn func()) error {
 // AfterEnd is intended for stores. It uses the transaction of this unit of work, whereas
 // [AfterCommit] uses the innermost transaction. It returns the same errors as AfterCommit.
 func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) error {
-	return w.find(ctx).afterEnd(fn)
+	return w.find(ctx).afterEnd(ctx, fn)
 }
 
-func (t *tx) afterEnd(fn func(committed bool)) error {
+func (t *tx) afterEnd(ctx context.Context, fn func(committed bool)) error {
 	switch {
 	case t == nil:
 		return ErrNoTransaction
@@ -217,10 +232,18 @@ func (t *tx) afterEnd(fn func(committed bool)) error {
 	case t.done.Load():
 		return errKept
 	}
+	if t.session() == nil {
+		t.addHook(fn)
+	} else { // the rollback of another goroutine's savepoint must not drop fn
+		t.scope(ctx).Await(func() { t.addHook(fn) })
+	}
+	return nil
+}
+
+func (t *tx) addHook(fn func(committed bool)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.hooks = append(t.hooks, fn)
-	return nil
 }
 
 // Confirm registers fn to report whether the transaction committed, in case code inside the unit of
@@ -250,13 +273,15 @@ func (t *tx) finish(committed bool) {
 
 // end removes the callbacks that AfterCommit and AfterEnd registered, from index mark onward, and
 // calls them in reverse order. If a callback panics, the others still run.
-func (t *tx) end(mark int, committed bool) {
+func (t *tx) end(mark int, committed bool) { call(t.takeHooks(mark), committed) }
+
+func (t *tx) takeHooks(mark int) []func(bool) {
 	t.mu.Lock()
+	defer t.mu.Unlock()
 	mark = min(mark, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did
 	due := t.hooks[mark:]
 	t.hooks = t.hooks[:mark:mark]
-	t.mu.Unlock()
-	call(due, committed)
+	return due
 }
 
 func call(hooks []func(bool), committed bool) {

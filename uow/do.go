@@ -114,7 +114,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		cause = t.call(ctx, fn)
 		return cause
 	})
-	switch {
+	switch err = t.session().WithConflict(err); {
 	case errors.Is(t.broken, ErrEnded):
 		if err = t.settle(ctx, cause); err != nil {
 			err = &OpError{Op: "join", Err: err, Work: w}
@@ -162,17 +162,14 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 	err = t.call(carry(ctx, t), fn)
 	returned = true
 
-	misuse := t.session().Check(true)         // waits for the running statement, which can change the other faults
-	if w.Class(misuse) == dialect.Retryable { // fn may have returned an error that hides the conflict
-		err = errors.Join(misuse, err)
-	}
+	misuse := t.session().Check(true) // waits for the running statement, which can change the other faults
 	for _, fault := range []error{t.broken, t.half, ctx.Err(), misuse} {
 		if err == nil {
 			err = fault
 		}
 	}
 	if err != nil {
-		return t.abort(ctx, err)
+		return t.abort(ctx, t.session().WithConflict(err))
 	}
 	return t.commit(ctx)
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
 // errLeftBehind reports a nested Do that is still running after the handler has returned.
@@ -14,8 +16,9 @@ var errLeftBehind = errors.New("uow: a nested unit of work is still running; wai
 //
 // Deprecated: Loan is internal plumbing. It keeps working, but applications should not use it.
 type Loan struct {
-	part   *tx // nil if there is no transaction
-	settle sync.Once
+	part     *tx    // nil if there is no transaction
+	refusals uint64 // see tx.refusal
+	settle   sync.Once
 }
 
 // Lend returns a context derived from ctx that can use the transaction of from until [Loan.End] is
@@ -29,7 +32,7 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 		return Attach(ctx, from), &Loan{}
 	}
 	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}
-	return context.WithValue(ctx, contextKey{}, &carried{tx: part, outer: carriedBy(from).outer}), &Loan{part: part}
+	return context.WithValue(ctx, contextKey{}, &carried{tx: part, outer: carriedBy(from).outer}), &Loan{part: part, refusals: ambient.Refusals()}
 }
 
 // End revokes the transaction from the context that [Lend] returned. If End returns an error, the
@@ -49,7 +52,7 @@ func (l *Loan) End() error {
 		return errLeftBehind
 	}
 	fault := l.part.session().Check(false)
-	return cmp.Or(l.part.broken, l.part.half, fault)
+	return cmp.Or(l.part.broken, l.part.half, l.part.refusal(l.refusals), l.part.session().WithConflict(fault))
 }
 
 // Settle runs the callbacks that were registered on the lent context with [AfterCommit] or

@@ -45,9 +45,18 @@ func (w *UnitOfWork) logLostContext(ctx context.Context, site string) {
 func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err error) {
 	before := ambient.Refusals()
 	defer func() { // also after a panic, because the goroutine's record must be removed
-		if refusal := ambient.RefusedSince(before); refusal != nil && !errors.Is(err, refusal) {
+		if refusal := t.refusal(before); refusal != nil && !errors.Is(err, refusal) {
 			err = errors.Join(refusal, err)
 		}
 	}()
 	return introspect.CallInUnit(ctx, t.request != nil, fn)
+}
+
+// refusal returns the refusal that fails t, or nil. before is the result of [ambient.Refusals] at its start.
+func (t *tx) refusal(before uint64) error {
+	err := ambient.RefusedSince(before)
+	if refused := t.refused.Load(); err == nil && refused != nil {
+		return refused
+	}
+	return err
 }

@@ -32,14 +32,7 @@ func (t *tx) startSession() *ambient.Session {
 
 // scope returns the part of t to which a call with ctx belongs. t must have a session.
 func (t *tx) scope(ctx context.Context) ambient.Scope {
-	scope := ambient.Scope{Session: t.session(), Tx: sessionTx{t}}
-	for c := carriedBy(ctx); c != nil; c = c.outer {
-		if c.tx.root() == t.root() {
-			scope.Savepoint = c.savepoint
-			break
-		}
-	}
-	return scope
+	return ambient.Scope{Session: t.session(), Tx: sessionTx{t}, Savepoint: carriedBy(ctx).savepointOf(t)}
 }
 
 // native returns the driver's transaction for [Tx]. The session cannot see its statements, so it assumes
@@ -73,9 +66,12 @@ func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel)
 	return s.t.checkIsolation(ctx, asked)
 }
 
-func (s sessionTx) Callbacks() (drop func()) {
+func (s sessionTx) Callbacks() func() func() {
 	mark := s.t.mark()
-	return func() { s.t.end(mark, false) }
+	return func() func() {
+		due := s.t.takeHooks(mark)
+		return func() { call(due, false) }
+	}
 }
 
 func (s sessionTx) Native() (any, error) {

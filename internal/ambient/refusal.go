@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // ErrLostContext is uow.ErrLostContext.
@@ -40,7 +41,7 @@ func LogLostContext(ctx context.Context, site string) {
 		"remedy", "Pass the context of the handler or Do callback to an ambient database, or uow.Detach(ctx) to commit the call separately.")
 }
 
-// A refused call has no context that leads to its unit of work, so the refusal is recorded for its goroutine.
+// The context of a refused call may not lead to its unit of work, so the refusal is recorded for its goroutine.
 var (
 	refusals atomic.Uint64 // counts all refusals
 	enforced sync.Map      // the *enforcement of each goroutine whose units of work must fail
@@ -51,9 +52,12 @@ type enforcement struct {
 	refusal *Refusal
 }
 
-// enforce makes the units of work that this goroutine is running fail. A caller that ignores the error
-// would otherwise commit without the write.
-func (r *Refusal) enforce() *Refusal {
+// enforce makes the unit of work of ctx fail, and those that this goroutine is running. A caller that ignores
+// the error would otherwise commit without the write.
+func (r *Refusal) enforce(ctx context.Context) *Refusal {
+	if carrier, ok := ctx.Value(txmark.Carried{}).(Carrier); ok && carrier.HasOpen() {
+		carrier.Fail(r)
+	}
 	if inUnit, _ := introspect.Enclosing(); inUnit {
 		enforced.Store(introspect.Goroutine(), &enforcement{refusals.Add(1), r})
 	}

@@ -24,8 +24,9 @@ type Transaction interface {
 	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must
 	// not have the session's turn.
 	CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error
-	// Callbacks returns a function that drops the callbacks that are registered from now on.
-	Callbacks() (drop func())
+	// Callbacks returns a function that removes the callbacks that are registered from now on. Its result
+	// tells them about the rollback.
+	Callbacks() (drop func() (call func()))
 
 	// Native and Exec require the session's turn.
 	Native() (any, error)
@@ -66,13 +67,15 @@ func (r Router) Route(ctx context.Context) (Scope, error) {
 	if r.Log(ctx, refusal.Site); r.LogOnly {
 		return Scope{}, nil
 	}
-	return Scope{}, refusal.enforce()
+	return Scope{}, refusal.enforce(ctx)
 }
 
 // Carrier is the value of [txmark.Carried] in a context with a transaction.
 type Carrier interface {
 	// HasOpen reports whether the context's innermost transaction is open.
 	HasOpen() bool
+	// Fail keeps that transaction from committing.
+	Fail(refusal *Refusal)
 }
 
 // Guard returns a router that refuses every call that belongs to a unit of work.

@@ -23,7 +23,7 @@ type Savepoint struct {
 	tx        Transaction
 	parent    *Savepoint
 	name      string
-	drop      func()
+	drop      func() (call func())
 	goroutine uint64 // that began it
 
 	// The session's turn guards these fields.
@@ -41,7 +41,7 @@ type SavepointOptions struct {
 	ReadOnly bool
 	// Callback is set for the savepoint of a Do or Join.
 	Callback bool
-	// Outermost ends the session together with the savepoint.
+	// Outermost is set if the savepoint contains every call. The session ends with it.
 	Outermost bool
 }
 
@@ -65,7 +65,7 @@ func SavepointName() string { return "uow_" + strconv.FormatInt(savepoints.Add(1
 // Begin creates a savepoint, and returns its scope.
 func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) {
 	sp := &Savepoint{SavepointOptions: opts, session: s.Session, tx: s.Tx, parent: s.Savepoint, name: SavepointName()}
-	if !opts.Outermost { // no call is outside the outermost savepoint
+	if !opts.Outermost { // no call waits for it
 		sp.goroutine = introspect.Goroutine()
 	}
 	err := s.Use(ctx, Read, func() (Reader, error) {
@@ -106,7 +106,7 @@ func (sp *Savepoint) contains(inner *Savepoint) bool {
 			return true
 		}
 	}
-	return false
+	return sp.Outermost
 }
 
 // Release keeps the savepoint's writes. After an error, the caller must call Rollback.
@@ -117,13 +117,11 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 	}
 	defer s.give()
 	switch err := s.settle(ctx); {
-	case err != nil && sp.Callback:
-		return s.withCause(err)
 	case err != nil:
 		return err
 	case sp.ended:
 		return sql.ErrTxDone
-	case slices.ContainsFunc(s.open, func(inner *Savepoint) bool { return !inner.ended && sp.contains(inner.parent) }):
+	case slices.ContainsFunc(s.open, func(inner *Savepoint) bool { return inner != sp && !inner.ended && sp.contains(inner) }):
 		return errLeftOpen
 	}
 	return sp.release(ctx)
@@ -178,7 +176,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	if err == nil && sp.ReadOnly && !sp.wrote && sp.release(ctx) == nil {
 		return nil // there is nothing to undo, so the work beside it can stay
 	}
-	defer sp.drop()
+	s.undone = append(s.undone, sp.drop())
 	defer s.wake()
 	sp.ended = true
 	end := slices.Index(s.open, sp) + 1

@@ -23,8 +23,9 @@ type Scope struct {
 const StallTimeout = 10 * time.Second
 
 var (
-	errControl = errors.New("uow: a statement cannot begin or end a transaction inside a unit of work; use the database's BeginTx or Begin method")
-	errStalled = fmt.Errorf("uow: another goroutine has left its transaction or nested Do idle for %s in the same unit of work; "+
+	errControl     = errors.New("uow: a statement cannot begin or end a transaction inside a unit of work; use the database's BeginTx or Begin method")
+	errInterleaved = errors.New("uow: a transaction that overlaps other work in the same unit of work was passed to another goroutine; begin it in the goroutine that uses it")
+	errStalled     = fmt.Errorf("uow: another goroutine has left its transaction or nested Do idle for %s in the same unit of work; "+
 		"end it before waiting for other goroutines, or let them use it", StallTimeout)
 )
 
@@ -38,6 +39,10 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		}
 		if !s.Savepoint.allows(statement) {
 			return nil, session.fail(ErrForeignWrite, nil)
+		}
+		// The goroutine that began two transactions has passed them on, and neither has waited for the other.
+		if sp := s.Savepoint; sp != nil && !sp.Callback && sp.foreign > 0 && statement.Kind != Read && sp.goroutine != introspect.Goroutine() {
+			return nil, session.fail(errInterleaved, nil)
 		}
 		native, err := s.Tx.Native()
 		if err != nil {
@@ -92,6 +97,14 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 	session.calls++
 	session.reader, err = fn()
 	return err
+}
+
+// Await calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.
+func (s Scope) Await(fn func()) {
+	if s.enter(context.Background()) == nil {
+		defer s.Session.give()
+	}
+	fn()
 }
 
 // enter takes the turn when no other goroutine has a savepoint open. Row locks cannot keep transactions

@@ -19,6 +19,7 @@ type Session struct {
 	open       []*Savepoint // as on the server, oldest first
 	calls      int
 	changed    chan struct{} // closed when a savepoint ends; nil unless a call waits for that
+	undone     []func()      // see give
 	fault      error
 	faultIn    *Savepoint // a rollback to this savepoint, or to its parents, removes the fault
 	ended      bool
@@ -57,7 +58,15 @@ func (s *Session) take(ctx context.Context) error {
 	}
 }
 
-func (s *Session) give() { <-s.turn }
+// give ends a turn, and then runs the callbacks of its rollbacks, which may need another turn.
+func (s *Session) give() {
+	due := s.undone
+	s.undone = nil
+	<-s.turn
+	for _, call := range due {
+		call()
+	}
+}
 
 // wake lets the calls that wait for a savepoint check again.
 func (s *Session) wake() {
@@ -91,12 +100,28 @@ func (s *Session) settle(ctx context.Context) error {
 	return s.fault
 }
 
-// withCause adds the conflict to an error of settle, for the unit of work that retries it.
-func (s *Session) withCause(err error) error {
-	if cause := s.conflict.Load(); cause != nil && errors.Is(err, errConflict) {
-		return fmt.Errorf("%w: %w", err, *cause)
+// WithConflict adds the cause of a conflict to the error of a unit of work, which retries it. s may be nil.
+func (s *Session) WithConflict(err error) error {
+	if s == nil || err == nil {
+		return err
+	}
+	if cause := s.conflict.Load(); cause != nil && !errors.Is(err, *cause) {
+		return errors.Join(err, *cause)
 	}
 	return err
+}
+
+// Borrow calls fn, which sends no statement, while no other code uses the connection.
+func (s *Session) Borrow(fn func() error) error {
+	s.turn <- struct{}{}
+	defer s.give()
+	if s.ended {
+		return errLate
+	}
+	if err := s.yield(context.Background()); err != nil {
+		return err
+	}
+	return fn()
 }
 
 func (s *Session) yield(ctx context.Context) error {
@@ -130,7 +155,7 @@ func (s *Session) Check(last bool) error {
 	if s.ended {
 		return nil
 	}
-	err := s.withCause(s.settle(noWait))
+	err := s.settle(noWait)
 	if err == nil && len(s.open) > 0 {
 		err = errLeftOpen
 	}

@@ -115,7 +115,7 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 		return nil, err
 	}
 	err = s.run(ctx, scope, Classify(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
-		source, err := prepared.QueryContext(ctx, arguments(args)...) //nolint:rowserrcheck,sqlclosecheck // rows does both
+		source, err := prepared.QueryContext(ctx, arguments(args)...) //nolint:sqlclosecheck // rows closes them
 		if err != nil {
 			return nil, err
 		}
@@ -194,7 +194,7 @@ func (p *poolStatements) release(s *poolStatement) {
 	}
 	p.mu.Unlock()
 	if prepared := s.stmt.Load(); last && prepared != nil {
-		_ = prepared.Close() // never fails for a statement of a pool
+		_ = prepared.Close() //nolint:sqlclosecheck // never fails for a statement of a pool
 	}
 }
 
@@ -202,12 +202,12 @@ func (s *poolStatement) get(ctx context.Context, pool *sql.DB) (*sql.Stmt, error
 	if prepared := s.stmt.Load(); prepared != nil {
 		return prepared, nil
 	}
-	prepared, err := pool.PrepareContext(ctx, s.query) //nolint:sqlclosecheck // release closes it
+	prepared, err := pool.PrepareContext(ctx, s.query)
 	if err != nil {
 		return nil, err
 	}
 	if !s.stmt.CompareAndSwap(nil, prepared) {
-		_ = prepared.Close()
+		_ = prepared.Close() //nolint:sqlclosecheck // another call was first
 	}
 	return s.stmt.Load(), nil
 }

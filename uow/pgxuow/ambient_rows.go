@@ -152,7 +152,7 @@ func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) 
 	if done, err := r.unlessYielded(streamed); done {
 		return err
 	}
-	return r.failIf(r.scope.Use(context.Background(), ambient.Read, func() (ambient.Reader, error) { return nil, buffered(r.conn.TypeMap()) }))
+	return r.failIf(r.scope.Session.Borrow(func() error { return buffered(r.conn.TypeMap()) }))
 }
 
 func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {

@@ -38,7 +38,7 @@ func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.C
 func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	r := &yieldingRows{scope: s.scope}
 	err := s.run(ctx, ambient.Classify(sql, true), func(tx pgx.Tx) (_ ambient.Reader, err error) {
-		if r.Rows, err = tx.Query(ctx, sql, args...); err != nil { //nolint:sqlclosecheck // the caller closes them
+		if r.Rows, err = tx.Query(ctx, sql, args...); err != nil {
 			return nil, err
 		}
 		r.conn = tx.Conn()
@@ -51,7 +51,7 @@ func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, e
 }
 
 func (s scoped) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	rows, _ := s.Query(ctx, sql, args...) //nolint:sqlclosecheck // Scan closes them and returns the error
+	rows, _ := s.Query(ctx, sql, args...) // Scan returns the error
 	return firstRow{rows}
 }
 

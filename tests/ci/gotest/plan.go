@@ -123,4 +123,4 @@ var slowFirst = []string{
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
-var neverRerun = []string{"tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/retries"}
+var neverRerun = []string{"tests/e2e/ambient", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/retries"}

@@ -83,7 +83,7 @@ func TestA29_ResultsAndErrorsAreThoseOfThePool(t *testing.T) {
 						return nil, err
 					}
 					defer stmt.Close()
-					return stmt.QueryContext(ctx, c.args...)
+					return stmt.QueryContext(ctx, c.args...) //nolint:sqlclosecheck // describe closes them
 				},
 			} {
 				want := describe(send(t.Context(), f.pool))
@@ -133,7 +133,7 @@ func TestA29_PreparedStatementsFollowEachCall(t *testing.T) {
 					exec(ctx, inHandler, "b")
 					tx, err := db.BeginTx(ctx, nil)
 					require.NoError(t, err)
-					exec(context.Background(), tx.Stmt(atStartup), "rolled back") //nolint:sqlclosecheck // ends with tx
+					exec(context.Background(), tx.Stmt(atStartup), "rolled back")
 					require.NoError(t, tx.Rollback())
 					return outcome
 				}))
@@ -147,7 +147,7 @@ func TestA29_PreparedStatementsFollowEachCall(t *testing.T) {
 			for _, end := range []func(*sql.Tx) error{(*sql.Tx).Rollback, (*sql.Tx).Commit} {
 				tx, err := db.Begin()
 				require.NoError(t, err)
-				exec(ctx, tx.Stmt(atStartup), "d") //nolint:sqlclosecheck // ends with tx
+				exec(ctx, tx.Stmt(atStartup), "d")
 				require.NoError(t, end(tx))
 			}
 			require.Equal(t, []string{"a", "b", "c", "d"}, f.committed(t))

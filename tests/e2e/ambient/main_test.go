@@ -162,7 +162,7 @@ func fromSQL(db sqlDBTX) database {
 			return err
 		},
 		query: func(ctx context.Context, query string) (rows, error) {
-			r, err := db.QueryContext(ctx, query) //nolint:sqlclosecheck // the caller closes them
+			r, err := db.QueryContext(ctx, query) //nolint:rowserrcheck,sqlclosecheck // the caller does both
 			return rows{r.Next, r.Scan, func() error { _ = r.Close(); return r.Err() }}, err
 		},
 	}
@@ -179,7 +179,7 @@ func fromPgx(db interface {
 			return err
 		},
 		query: func(ctx context.Context, query string) (rows, error) {
-			r, err := db.Query(ctx, query) //nolint:sqlclosecheck // the caller closes them
+			r, err := db.Query(ctx, query)
 			return rows{r.Next, r.Scan, func() error { r.Close(); return r.Err() }}, err
 		},
 		begin: func(ctx context.Context) (database, error) {

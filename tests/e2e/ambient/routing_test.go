@@ -152,9 +152,7 @@ func TestA29_GuardRefusesThePool(t *testing.T) {
 			_, err = inboxstore.New(f.work).Find(ctx, inboxstore.Lookup{MessageID: "a"})
 			require.NoError(t, err)
 		}
-		elsewhere := make(chan error)
-		go func() { elsewhere <- pool.exec(ctx, insert("lost")) }()
-		require.ErrorIs(t, <-elsewhere, uow.ErrLostContext)
+		require.ErrorIs(t, inGoroutine(func() error { return pool.exec(ctx, insert("lost")) }), uow.ErrLostContext)
 		return pool.exec(uow.Detach(ctx), insert("a"))
 	}), uow.ErrLostContext)
 	require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
@@ -163,4 +161,17 @@ func TestA29_GuardRefusesThePool(t *testing.T) {
 	}))
 	require.NoError(t, pool.exec(t.Context(), insert("b")))
 	require.Equal(t, []string{"a", "b"}, f.committed(t))
+}
+
+// The shared transaction can then leave out that message, instead of giving up sharing.
+func TestA29_IgnoredRefusalFailsItsTurnInASharedTransaction(t *testing.T) {
+	onDrivers(t, []string{"sqlite"}, func(t *testing.T, f *fixture) {
+		db := f.open(t)
+		require.ErrorIs(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			_, loan := uow.Lend(t.Context(), ctx)
+			require.Error(t, db.exec(t.Context(), insert("lost")))
+			require.ErrorIs(t, loan.End(), uow.ErrLostContext)
+			return nil
+		}), uow.ErrLostContext)
+	})
 }

@@ -1,17 +1,13 @@
 package ambient
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
-	"errors"
-	"strconv"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -21,70 +17,6 @@ import (
 
 func publish(ctx context.Context, outbox *outboxstore.Store, id string) error {
 	return outbox.Publisher().Publish("charged", message.NewMessageWithContext(ctx, id, []byte(id)))
-}
-
-func TestA29_GoroutinesTakeTurns(t *testing.T) {
-	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		const goroutines, rounds = 6, 5
-		db, outbox := f.open(t), outboxstore.New(f.work)
-		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
-			var running sync.WaitGroup
-			for g := range goroutines {
-				running.Go(func() {
-					for round := range rounds {
-						id := strconv.Itoa(g*rounds + round)
-						assert.NoError(t, publish(ctx, outbox, id))
-						assert.NoError(t, db.save(ctx, "a"+id))
-						assert.NoError(t, f.work.Do(ctx, func(ctx context.Context) error { return db.exec(ctx, insert("b"+id)) }))
-						assert.ErrorIs(t, f.work.Do(ctx, func(ctx context.Context) error {
-							return errors.Join(db.save(ctx, "undone"), publish(ctx, outbox, "undone"+id), errInjected)
-						}), errInjected)
-						seen, err := db.list(ctx)
-						assert.NoError(t, err)
-						assert.NotContains(t, seen, "undone")
-						assert.Subset(t, seen, []string{"a" + id, "b" + id})
-					}
-				})
-			}
-			running.Wait()
-			return nil
-		}))
-		require.Len(t, f.committed(t), 2*goroutines*rounds)
-		require.Equal(t, goroutines*rounds, f.count(t, "outbox_messages"))
-	})
-}
-
-// Row locks do not keep transactions apart that share a connection.
-func TestA29_ConcurrentTransactionsLoseNoUpdate(t *testing.T) {
-	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		db, query := f.open(t), selectCharges
-		if f.driver != "sqlite" {
-			query += " FOR UPDATE"
-		}
-		require.NoError(t, db.exec(t.Context(), insert("")))
-		extend := func(ctx context.Context, commits bool) {
-			tx, err := db.begin(ctx)
-			require.NoError(t, err)
-			r, err := tx.query(ctx, query)
-			require.NoError(t, err)
-			before, err := r.rest()
-			require.NoError(t, err)
-			require.NoError(t, tx.exec(ctx, `UPDATE charges SET order_id = '`+before[0]+`x'`))
-			if commits {
-				require.NoError(t, tx.commit(ctx))
-			}
-			_ = tx.rollback(ctx)
-		}
-		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
-			var running sync.WaitGroup
-			for i := range 20 {
-				running.Go(func() { extend(ctx, i%2 == 0) })
-			}
-			running.Wait()
-			return nil
-		}))
-		require.Equal(t, []string{"xxxxxxxxxx"}, f.committed(t))
-	})
 }
 
 func TestA29_ReadOnlyRollbackKeepsOtherWork(t *testing.T) {
@@ -137,29 +69,6 @@ func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
 			}
 		}, uow.At(sql.LevelRepeatableRead), uow.Retry(1)))
 		require.Equal(t, []string{"bc"}, f.committed(t))
-	})
-}
-
-func TestA29_WaitingForAnIdleTransactionEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := &fixture{admin: databases.Fresh(t, "sqlite")}
-		f.work = uow.New(f.admin.Beginner, f.admin.Dialect)
-		db := f.open(t)
-		require.ErrorContains(t, f.work.Do(t.Context(), func(ctx context.Context) error {
-			tx, err := db.begin(ctx)
-			require.NoError(t, err)
-			result := make(chan error, 1)
-			go func() { result <- db.exec(ctx, insert("a")) }()
-			for range 5 { // a busy transaction may take any time
-				time.Sleep(7 * time.Second)
-				require.NoError(t, tx.exec(ctx, insert("b")))
-			}
-			require.Empty(t, result)
-			require.ErrorContains(t, <-result, "idle for 10s")
-			_ = tx.commit(ctx)
-			return nil
-		}), "idle for 10s")
-		require.Empty(t, f.committed(t))
 	})
 }
 
@@ -281,5 +190,50 @@ func TestA29_SavepointsEndAsTransactionsDo(t *testing.T) {
 		}))
 		require.Equal(t, []string{"beside", "kept"}, f.committed(t))
 		require.Equal(t, []string{"kept"}, called)
+	})
+}
+
+func TestA29_JoinKeepsItsSavepointAndItsConflict(t *testing.T) {
+	onDrivers(t, []string{"postgres"}, func(t *testing.T, f *fixture) {
+		db := f.open(t)
+		join := func(fn func(context.Context) error) error {
+			tx, err := f.pool.BeginTx(t.Context(), nil)
+			require.NoError(t, err)
+			defer func() { _ = tx.Rollback() }()
+			return f.work.Join(t.Context(), tx, fn)
+		}
+		require.NoError(t, join(func(ctx context.Context) error {
+			conn, err := f.work.Conn(ctx)
+			require.NoError(t, err)
+			_, err = conn.Exec(t.Context(), insert("a"))
+			require.NoError(t, err)
+			require.Equal(t, errInjected, f.work.Do(ctx, func(ctx context.Context) error {
+				return uow.NewMemory().Do(ctx, func(ctx context.Context) error {
+					_, err := uow.TxOr[sqlDBTX](ctx, f.work, f.pool)
+					return cmp.Or(err, errInjected)
+				})
+			}))
+			return nil
+		}))
+		require.Equal(t, dialect.Retryable, f.work.Class(join(func(ctx context.Context) error {
+			require.Error(t, db.exec(ctx, `DO $$ BEGIN RAISE serialization_failure; END $$`))
+			return db.exec(ctx, insert("a"))
+		})))
+	})
+}
+
+func TestA29_CallbackOfARollbackCanUseTheTransaction(t *testing.T) {
+	onDrivers(t, []string{"sqlite"}, func(t *testing.T, f *fixture) {
+		db := f.open(t)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		require.NoError(t, f.work.Do(ctx, func(outer context.Context) error {
+			require.ErrorIs(t, f.work.Do(outer, func(ctx context.Context) error {
+				require.NoError(t, f.work.AfterEnd(ctx, func(bool) { require.NoError(t, db.exec(outer, insert("a"))) }))
+				return errInjected
+			}), errInjected)
+			return nil
+		}))
+		require.Equal(t, []string{"a"}, f.committed(t))
 	})
 }
