@@ -67,6 +67,7 @@ var (
 		Remedy:  "Use NewDurablePubSubConfig or NewDurableQueueConfig for publisher and subscriber. Replace an existing queue, because its durability cannot change.",
 	}
 	// LogCompetingConsumers is logged if the queue already has a consumer when package rabbitmq subscribes.
+	// That can be the replica's former consumer, if the broker has not yet detected the loss of its connection.
 	// With watermill-amqp, the router detects only the subscriptions of router.Parallel.
 	LogCompetingConsumers = logline.Advisory{
 		Event:   "rabbitmq_competing_consumers",

@@ -322,6 +322,7 @@ type subscription struct {
 	sole  soleConsumer
 
 	checkConsumers bool // see warnOfCompetingConsumers
+	shared         bool // an earlier subscription in this process consumes the queue
 
 	narrow          int  // messages still to be fetched one at a time; see isolate
 	keepsUnreadable bool // the router accepts messages that the marshaler cannot decode

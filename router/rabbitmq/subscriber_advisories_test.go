@@ -1,7 +1,10 @@
 package rabbitmq_test
 
 import (
+	"bytes"
 	"fmt"
+	"net"
+	"sync/atomic"
 	"testing"
 
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
@@ -95,4 +98,37 @@ func TestOrderingKeyWithCompetingConsumersOnlyWarns(t *testing.T) {
 			require.Equal(t, c.warned, log.Has("error", "event=rabbitmq_competing_consumers"), log)
 		})
 	}
+}
+
+// declareSpy calls before ahead of each queue.declare that the client sends.
+type declareSpy struct {
+	net.Conn
+	before func()
+}
+
+func (c declareSpy) Write(frames []byte) (int, error) {
+	if bytes.Contains(frames, []byte{0, 50, 0, 10, 0, 0}) { // class, method and a reserved field
+		c.before()
+	}
+	return c.Conn.Write(frames)
+}
+
+// After a restart, a quorum queue can briefly count the replica's former consumer.
+func TestFormerConsumerIsNoCompetitor(t *testing.T) {
+	a, queue := advisedSubscriber{cfg: queueConfig(t), parallel: 4, settings: router.SubscriberConfig{OrderingKey: keyOfID}}, topic()
+	channel := bare(t, a.cfg.Connection.AmqpURI)
+	declare(t, channel, queue)
+	_, err := channel.Consume(queue, "former", false, false, false, false, nil)
+	require.NoError(t, err)
+	var counts atomic.Int32
+	a.cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+	a.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(t.Context(), network, address)
+		return declareSpy{conn, func() {
+			if counts.Add(1) == 2 { // only the first count includes the former consumer
+				_ = channel.Cancel("former", false)
+			}
+		}}, err
+	}}
+	require.NotContains(t, a.startupLog(t, queue).String(), "event=rabbitmq_competing_consumers")
 }

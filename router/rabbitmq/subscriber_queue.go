@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -70,7 +71,7 @@ func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 	own := queueUser{queueOf(q.subscriber.cfg.Connection.AmqpURI, q.queue), policy, q.riskLogger, q.fields()}
 	others := own.subscribe(q.ctx.Done())
-	if len(others) == 0 {
+	if q.shared = len(others) > 0; !q.shared {
 		return
 	}
 	logQueueShared.Log(own.logger, own.fields)
@@ -83,6 +84,13 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 		}
 	}
 }
+
+// After a quick restart, a quorum queue can briefly count the former consumer. These constants limit the wait for
+// that consumer to disappear.
+const (
+	consumerRecounts     = 10
+	consumerRecountDelay = 50 * time.Millisecond
+)
 
 // warnOfCompetingConsumers logs a warning if another consumer can break the order of the handler's keys. It
 // checks only before the first consumer, because the broker can still count the consumer of a lost connection.
@@ -97,10 +105,23 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	defer q.connection.bound()()
-	state, err := channel.QueueDeclarePassive(q.queue, false, false, false, false, nil)
-	_ = channel.Close()
-	if err == nil && state.Consumers > 0 {
-		transport.LogCompetingConsumers.Log(q.riskLogger, q.fields().Add(watermill.LogFields{"consumers": state.Consumers + 1}))
+	defer func() {
+		defer q.connection.bound()()
+		_ = channel.Close()
+	}()
+	for recounts := 0; ; recounts++ {
+		end := q.connection.bound()
+		state, err := channel.QueueDeclarePassive(q.queue, false, false, false, false, nil)
+		end()
+		if err != nil || state.Consumers == 0 {
+			return
+		}
+		if q.shared || recounts == consumerRecounts { // a subscription of this process will not disappear
+			transport.LogCompetingConsumers.Log(q.riskLogger, q.fields().Add(watermill.LogFields{"consumers": state.Consumers + 1}))
+			return
+		}
+		if !q.sleep(consumerRecountDelay) {
+			return
+		}
 	}
 }
