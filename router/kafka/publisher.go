@@ -71,6 +71,8 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 
 // PublishEach publishes messages and returns one error per message, which is nil if Kafka has acknowledged it.
 // A message fails after [PublisherConfig.Timeout], or when its context is canceled. Kafka may still store it.
+// If the client gives up on an unacknowledged record, the publisher can send it again. Kafka may then store
+// the record twice, even if the call succeeds. Both copies precede the next record with the same key.
 //
 // Messages with the same record key are sent one at a time. If one of them fails, the later ones fail without
 // being sent, so that a retry keeps their order. All other messages are sent together and fail independently.

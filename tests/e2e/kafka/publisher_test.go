@@ -381,6 +381,17 @@ func TestC15_OneUnknownTopicErrorDoesNotFailAMessage(t *testing.T) {
 	pubRequire(t, topic, "1")
 }
 
+// The client gives up on a record that Kafka may have stored. Its copy must precede the key's next record.
+func TestC15_ResendAfterAnUnknownTopicErrorKeepsTheOrder(t *testing.T) {
+	t.Parallel()
+	topic := kafkatest.NewFake(t, 1)
+	p := pubOpen(t, topic, kafka.PublisherConfig{Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.UnknownTopicRetries(0)}})
+	produce := []kmsg.Key{kmsg.Produce}
+	topic.Fake.Fault(kfake.Fault{Keys: produce, Err: kerr.NotEnoughReplicasAfterAppend}, kfake.Fault{Keys: produce, Err: kerr.UnknownTopicOrPartition})
+	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1", "a/2", "a/3")...))
+	pubRequireOrder(t, topic, "a/1", "a/2", "a/3")
+}
+
 func TestC15_PublisherRecoversWhenAPermissionIsGranted(t *testing.T) {
 	t.Parallel()
 	for key, denial := range map[kmsg.Key]*kerr.Error{
