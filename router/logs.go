@@ -381,6 +381,7 @@ var (
 	// Strict: Startup fails if this router does not forward the topic, or if the handler's publisher is known to
 	// differ from the topic's. That means another type, an additional wrapper or another GoChannel. For RabbitMQ and
 	// Kafka, it also means other addresses, another exchange or routing key, or another type of marshaler.
+	// For RabbitMQ, the virtual host, delivery mode, ID header and AllowUnroutable must match too.
 	logPublisherUnused = logline.Risk{
 		Event:   "handler_publisher_unused",
 		Message: "WARNING: the handler's own publisher is not used",

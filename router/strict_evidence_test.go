@@ -1,11 +1,13 @@
 package router_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -102,5 +104,50 @@ func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 			b.requireStartup(t)
 			require.True(t, b.log.Has("error", "event=handler_publisher_unused"), b.log)
 		})
+	}
+}
+
+func TestA27_StrictComparesRabbitMQPublisherSettings(t *testing.T) {
+	type config = rabbitmq.PublisherConfig
+	marshaler := func(m amqp.Marshaler) func(*config) { return func(c *config) { c.Marshaler = m } }
+	standard := marshaler(amqp.DefaultMarshaler{})
+	vhost := func(c *config) { c.Connection.AmqpConfig = &amqp091.Config{Vhost: "other"} }
+	postprocess := func(p amqp091.Publishing) amqp091.Publishing { return p }
+	for name, c := range map[string]struct {
+		routed, own func(*config)
+		native      bool // watermill-amqp lacks the setting
+	}{
+		"virtual host":          {routed: standard, own: vhost},
+		"delivery mode":         {routed: marshaler(amqp.DefaultMarshaler{NotPersistentDeliveryMode: true}), own: standard},
+		"ID header":             {routed: standard, own: marshaler(amqp.DefaultMarshaler{MessageUUIDHeaderKey: "id"})},
+		"ID property":           {routed: marshaler(amqp.DefaultMarshaler{PostprocessPublishing: postprocess}), own: marshaler(amqp.CorrelatingMarshaler{})},
+		"correlated, transient": {routed: marshaler(amqp.CorrelatingMarshaler{NotPersistentDeliveryMode: true}), own: marshaler(amqp.CorrelatingMarshaler{})},
+		"unroutable":            {routed: func(c *config) { c.AllowUnroutable = true }, own: standard, native: true},
+	} {
+		for _, native := range slices.Compact([]bool{true, c.native}) {
+			t.Run(name, func(t *testing.T) {
+				open := func(change func(*config)) (p message.Publisher) { // it never connects
+					cfg := config{Config: amqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")}
+					cfg.Publish.ConfirmDelivery = true
+					change(&cfg)
+					var err error
+					if native {
+						p, err = rabbitmq.NewPublisher(cfg, nil)
+						t.Cleanup(func() { require.NoError(t, p.Close()) })
+					} else {
+						p, err = amqp.NewPublisherWithConnection(cfg.Config, nil, &amqp.ConnectionWrapper{})
+					}
+					require.NoError(t, err)
+					return unclosed{p}
+				}
+				prepare := func(own func(*config)) *bench {
+					b := newBench(t, strict(), func(cfg *router.Config) { cfg.Routes = []router.Route{routeTo(open(c.routed), "out")} })
+					b.AddHandler("billing", "in", b.subscriber(), "out", open(own), message.PassthroughHandler)
+					return b
+				}
+				prepare(c.routed).requireStartup(t)
+				require.ErrorContains(t, prepare(c.own).failedStartup(t), "handler_publisher_unused")
+			})
+		}
 	}
 }

@@ -1,6 +1,9 @@
 package introspect
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 // PublishersDiffer reports whether two unwrapped publishers are known to send the messages of topic to
 // different places or in different formats. It compares only the types of publishers other than those for
@@ -27,7 +30,10 @@ func destination(publisher any, topic string) (settings []string, err error) {
 	}
 	switch {
 	case r.of.Is(amqpPackage, "Publisher"), r.of.Is(rabbitMQPackage, "Publisher"):
-		settings = []string{r.string(config + ".Connection.AmqpURI")}
+		settings = []string{r.string(config + ".Connection.AmqpURI"), r.string(config + ".Connection.AmqpConfig.Vhost")}
+		if r.of.In(rabbitMQPackage) {
+			settings = append(settings, fmt.Sprint(r.bool(config+".AllowUnroutable")))
+		}
 		for _, field := range []string{".Exchange.GenerateName", ".Publish.GenerateRoutingKey"} {
 			if generate := fieldAs[func(string) string](r, config+field); generate != nil {
 				settings = append(settings, generate(topic))
@@ -38,8 +44,25 @@ func destination(publisher any, topic string) (settings []string, err error) {
 	default:
 		return nil, nil
 	}
-	marshaler := r.typeAt(config + ".Marshaler")
-	return append(settings, marshaler.Package, marshaler.Name), r.err
+	return append(settings, marshalerSettings(r, config+".Marshaler")), r.err
+}
+
+// marshalerSettings describes the type of the marshaler at path. For the known AMQP marshalers, it adds the
+// delivery mode and the header of the message ID.
+func marshalerSettings(r *reader, path string) string {
+	t := r.typeAt(path)
+	settings := []any{t.Package, t.Name}
+	switch {
+	case t.Is(rabbitMQPackage, "tolerant"):
+		return marshalerSettings(r, path+".Marshaler")
+	case t.Is(rabbitMQPackage, "Marshaler"):
+		settings = append(settings, r.bool(path+".Transient"), r.string(path+".UUIDHeader"))
+	case t.Is(amqpPackage, "DefaultMarshaler"):
+		settings = append(settings, r.bool(path+".NotPersistentDeliveryMode"), r.string(path+".MessageUUIDHeaderKey"))
+	case t.Is(amqpPackage, "CorrelatingMarshaler"):
+		settings = append(settings, r.bool(path+".NotPersistentDeliveryMode"))
+	}
+	return fmt.Sprintf("%#v", settings)
 }
 
 const nativeKafkaPackage = "watermill-inbox/router/kafka"
