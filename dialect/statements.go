@@ -178,7 +178,7 @@ var known = map[string]contents{
 	// The following files need the tables of migration 3. For "available", see package optional.
 	"pause.sql":         {mayLack: true, required: "pause resume pauses", optional: []string{"available"}},
 	"inbox_cancel.sql":  {mayLack: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: ofInboxCancel},
-	"inbox_erase.sql":   {mayLack: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: []string{"available", "payload"}},
+	"inbox_erase.sql":   {mayLack: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: ofInboxErase},
 	"inbox_forget.sql":  {mayLack: true, required: "page delete_stored delete_inbox", optional: []string{"writers", "lock_stored"}},
 	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest", "lock_published", "unpublish"}},
 	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock", "payloads"}},
@@ -208,6 +208,13 @@ var known = map[string]contents{
 			"missing_indexes", "drop_indexes",
 		},
 	},
+}
+
+// ofInboxErase lists the optional statements for inbox_erase.sql.
+var ofInboxErase = []string{
+	"available", "payload",
+	// Without the following statements, a processed message that has no stored row gets no mark.
+	"scan_processed", "insert_stripped", "mark_stripped",
 }
 
 // ofInboxCancel lists the optional statements for inbox_cancel.sql.

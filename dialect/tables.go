@@ -46,7 +46,7 @@ package dialect
 //		find.sql: find_holder, find_message
 //		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres, mysql), find, find_first, find_first_keyless (mysql), probe, purge (postgres)
 //		inbox_cancel.sql: expired (sqlite3, mysql), purge_stripped, record, sweep
-//		inbox_erase.sql: scan_attempts, scan_failures, scan_messages
+//		inbox_erase.sql: insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
 //		inbox_forget.sql: delete_inbox, page, writers (postgres)
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), requeue_record (mysql), retry_exists (postgres)
@@ -59,6 +59,7 @@ package dialect
 //	inserted by
 //		dead.sql: bury
 //		edit.sql: keep_as_was
+//		inbox_erase.sql: insert_stripped
 //		retry.sql: behind, postpone
 //		stored.sql: append, append_one (postgres)
 //	read or changed by
@@ -73,7 +74,7 @@ package dialect
 //		find.sql: find_former_holder, find_former_holder_indexed, find_message, find_reused, reused_queues
 //		inbox.sql: probe, purge (postgres), purge_stored (sqlite3)
 //		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
-//		inbox_erase.sql: erase, payload, scan_messages
+//		inbox_erase.sql: erase, insert_stripped (mysql), payload, scan_messages
 //		inbox_forget.sql: delete_stored, lock_stored (postgres, mysql), page
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		planner.sql: has_indexes (postgres, mysql)

@@ -136,9 +136,15 @@ func (m *Memory) eraseOwn(ctx context.Context, caller caller, e inbox.Erasure, i
 		return m.work.AfterEnd(ctx, func(committed bool) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			if _, plan, err := m.planErasure(context.WithoutCancel(ctx), e, id); committed && err == nil {
-				m.eraseRows(id, plan)
+			_, plan, err := m.planErasure(context.WithoutCancel(ctx), e, id)
+			if !committed || err != nil {
+				return
 			}
+			// Callbacks run in reverse order, so the inbox row is still locked, and the plan has not seen it.
+			if row := m.rows[id]; row != nil && row.owner != nil && row.accepted == nil {
+				plan.mark = e.Tenant == "" || e.Tenant == row.key.Tenant
+			}
+			m.eraseRows(id, plan)
 		})
 	}
 	switch {
@@ -176,7 +182,7 @@ func (m *Memory) eraseMessage(ctx context.Context, e inbox.Erasure, id identity)
 // applyErasure implements eraseMessage. The caller holds the lock.
 func (m *Memory) applyErasure(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
 	c, plan, err := m.planErasure(ctx, e, id)
-	if err != nil || e.DryRun || plan.isEmpty() {
+	if err != nil || e.DryRun || !plan.writes() {
 		return plan.counts, err
 	}
 	if i := slices.IndexFunc(m.changes, func(c *memoryChange) bool { return c.identity() == id }); i >= 0 {
@@ -233,6 +239,10 @@ func (m *Memory) eraseRows(id identity, plan erasePlan) {
 		case row != nil && row.accepted != nil:
 			row.accepted.erase()
 		}
+	}
+	if plan.mark {
+		m.lastSeq++
+		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: m.lastSeq, handled: true, erased: true, stripped: true}
 	}
 }
 

@@ -30,6 +30,9 @@ const erasePage = 600
 // and idempotency keys are kept, so duplicates are still skipped. The idempotency key of a dead
 // message stays free for its correction.
 //
+// A processed message is marked as erased even if none of its data is stored, so that it is still
+// skipped after [Store.ForgetProcessed]. The result does not count such a message.
+//
 // An unfinished or dead message is also canceled, and no dead hook runs. A running message loses
 // its lease, so its handler cannot commit. If a handler's transaction has already locked the
 // message, Erase waits for up to [LockWait]. If that is not enough, Erase continues with the other
@@ -37,9 +40,9 @@ const erasePage = 600
 // that error earlier, so that concurrent erasures do not wait for each other.
 //
 // Erase uses a short transaction for each message. After an error, the result counts the completed
-// work, and it is safe to call Erase again. An erasure by tenant reads all stored messages. It
-// cannot find a message that was stored without a tenant; see [inbox.EraseResult.Unattributed]. An
-// erasure by ID includes the "reused-" rows of that ID; see [Store.Find].
+// work, and it is safe to call Erase again. An erasure by tenant reads all stored messages and
+// deduplication records. It cannot find a message that has no tenant; see [inbox.EraseResult.Unattributed].
+// An erasure by ID includes the "reused-" rows of that ID; see [Store.Find].
 //
 // A handler or dead hook can call Erase with its context. The transaction that finishes its message
 // then erases that message. Erase uses the transaction of ctx for other messages only if that
@@ -114,7 +117,8 @@ func (r *eraser) others(ctx context.Context) error {
 		return r.byID(ctx)
 	}
 	stored := "scan_messages"
-	if queries, _ := r.store.work.Dialect().Load("inbox_erase.sql"); queries[stored] == "" { // the scan reports an error of Load
+	queries, _ := r.store.work.Dialect().Load("inbox_erase.sql") // the scan reports an error of Load
+	if queries[stored] == "" {
 		stored = "scan_stored"
 	}
 	for _, statement := range []string{stored, "scan_failures", "scan_attempts"} {
@@ -122,7 +126,10 @@ func (r *eraser) others(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	if r.erasure.DryRun || queries["scan_processed"] == "" { // marks are not counted
+		return nil
+	}
+	return r.markProcessed(ctx)
 }
 
 // eraseTx runs the statements of inbox_erase.sql and inbox_cancel.sql in one transaction.
@@ -358,7 +365,7 @@ func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wa
 			if err != nil {
 				return err
 			}
-			if plan, err = r.plan(ctx, tx, c, attempts[m.consumer]); err != nil || e.DryRun || plan.isEmpty() {
+			if plan, err = r.plan(ctx, tx, c, attempts[m.consumer]); err != nil || e.DryRun || !plan.writes() {
 				return err
 			}
 			return s.withLockWait(ctx, tx.cancel, wait, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
@@ -420,8 +427,11 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 	whole := planErasure(inbox.Erasure{}, c, attempts)
 	foreign := whole.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), func(tenant string) bool { return tenant != "" })
 	matches, err := tx.matches(ctx, source, whole.rows)
+	whole.mark = whole.mark && !foreign && (matches || identifiesCopy(source, c.id))
 	switch {
-	case err != nil || whole.isEmpty():
+	case err != nil:
+	case whole.isEmpty():
+		plan.mark = whole.mark
 	case foreign:
 		plan.unverified = matches || source.Erased && !source.Shared
 	case matches, whole.counts.Messages == 0 && !source.Shared: // a finished message may have left only error texts

@@ -20,6 +20,7 @@ import (
 type erasePlan struct {
 	rows    []*fact // the selected stored rows that are not yet erased
 	cancel  bool    // the message is unfinished or dead
+	mark    bool    // the message is processed, and needs a new row for its mark
 	failure bool    // the failure count is deleted
 	stored  bool    // the message has an inbox row or a stored row, selected or not
 	tenant  string  // the message's tenant, if known
@@ -64,6 +65,10 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 		p.cancel = c.failure != nil || current != nil && current.state != recordProcessed
 	}
 	p.cancel = p.cancel && selects(p.tenant) && !foreign
+	p.mark = c.ledger != nil && c.ledger.state == stateProcessed && selects(p.tenant) && !rowformat.IsDeadHookConsumer(c.consumer) &&
+		!slices.ContainsFunc(c.stored, func(f *fact) bool { // a row that remains in the main queue
+			return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
+		})
 	p.counts.Messages = len(p.rows)
 	if p.failure = c.failure != nil && selects(p.tenant); p.failure {
 		p.counts.Errors++
@@ -78,6 +83,9 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 }
 
 func (p erasePlan) isEmpty() bool { return p.counts == inbox.EraseResult{} }
+
+// writes reports whether the plan changes any row. A plan that only adds a mark has no counts.
+func (p erasePlan) writes() bool { return p.mark || !p.isEmpty() }
 
 // coversID reports whether e applies to a row with the given ID.
 func coversID(e inbox.Erasure, id string) bool {
@@ -192,7 +200,7 @@ func (r *eraser) ownMessage(ctx context.Context, m holder) error {
 
 // applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
 func (s *Store) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *copies, plan erasePlan) error {
-	if plan.cancel || plan.failure {
+	if plan.cancel || plan.failure || plan.mark {
 		// Create the failure count before deleting it. A handler that fails now must then wait for
 		// this transaction, and requireUnerased sees the erasure.
 		if _, err := s.row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
@@ -217,6 +225,11 @@ func (s *Store) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c
 	}
 	for _, row := range rows {
 		if err := s.eraseRow(ctx, tx, row); err != nil {
+			return err
+		}
+	}
+	if plan.mark {
+		if err := tx.insertMarks(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
 		}
 	}

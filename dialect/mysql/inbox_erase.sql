@@ -1,7 +1,7 @@
 -- Statements that erase the data of inbox messages, for MySQL and MariaDB. Erasing also uses the
 -- statements of inbox_cancel.sql and find.sql.
 --
--- No index starts with the tenant, so the three scan statements read a table in pages. They return
+-- No index starts with the tenant, so the scan statements read a table in pages. The first three return
 -- every row of a page with these columns: sequence number or 0, consumer or queue name, message ID,
 -- and 1 if the row belongs to the tenant $1. A row without a tenant has the tenant of its inbox row.
 
@@ -9,9 +9,11 @@
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
 -- inbox row, and is otherwise NULL. Custom dialects may have scan_stored instead, without that column.
+-- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
 -- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
-       CASE WHEN COALESCE(NULLIF(o.tenant_id, ''), (
+       CASE WHEN o.finished_at = 0 AND (SELECT k.erased_at FROM inbox_stored_marks AS k WHERE k.seq = o.seq) IS NOT NULL THEN 0
+            WHEN COALESCE(NULLIF(o.tenant_id, ''), (
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = SUBSTRING_INDEX({owner o.consumer}, ' (as it was ', 1) AND m.message_id = o.message_id)) = $1 THEN 1 ELSE 0 END,
        CASE WHEN o.state <> 'processed' AND o.tenant_id = ''
@@ -32,6 +34,15 @@ SELECT 0, a.name, a.message_id,
            SELECT m.tenant_id FROM inbox_messages AS m WHERE m.consumer = a.name AND m.message_id = a.message_id)) = $1 THEN 1 ELSE 0 END)
 FROM inbox_schema_attempts AS a FORCE INDEX (PRIMARY) WHERE a.box = 'inbox' AND (a.name > $2 OR a.name = $2 AND a.message_id > $3)
 GROUP BY a.box, a.name, a.message_id ORDER BY a.box, a.name, a.message_id LIMIT $4;
+
+-- Returns a page of inbox rows. Columns: consumer, message ID, and the tenant if the message is
+-- processed, or else NULL.
+--
+-- Arguments: $1 consumer and $2 message ID after which the page starts, $3 page size.
+-- name: scan_processed
+SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END
+FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE (m.consumer > $1 OR m.consumer = $1 AND m.message_id > $2)
+ORDER BY m.consumer, m.message_id LIMIT $3;
 
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
 -- statements in find.sql, it skips from one consumer to the next in the index.
@@ -77,6 +88,35 @@ WHERE seq = $1;
 -- name: mark_erased
 INSERT INTO inbox_stored_marks (seq, erased_at) VALUES ($1, {now})
 ON DUPLICATE KEY UPDATE erased_at = {now};
+
+-- Inserts a stripped row (see strip in inbox_cancel.sql) for each listed message that is processed and
+-- has no row in its consumer's main queue. Returns the sequence numbers of the new rows.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
+--
+-- inbox_stored has no unique index on the ID, so the first step locks the inbox rows against a
+-- concurrent erasure. The second step reads inbox_stored without locking its gaps.
+-- name: insert_stripped
+SELECT COUNT(*) INTO @inbox_count FROM (SELECT m.state FROM {messages $1} {inbox_row} {lock m}) AS held;
+{whole} SELECT {as_messages} INTO @inbox_rows FROM (
+    SELECT m.consumer, m.message_id FROM {messages $1} {inbox_row}
+    WHERE m.state = 'p' AND (
+        SELECT MAX(o.seq + 0) FROM inbox_stored AS o FORCE INDEX (inbox_stored_id) WHERE o.consumer = m.consumer AND o.message_id = m.message_id) IS NULL) AS bare;
+{number_in inbox_stored};
+INSERT INTO inbox_stored (seq, consumer, message_id, tenant_id, state, topic, payload, metadata, finished_at)
+SELECT {first} + ROW_NUMBER() OVER (), m.consumer, m.message_id, m.tenant_id, 'processed', '', '', '{}', 0
+FROM {found @inbox_rows} STRAIGHT_JOIN inbox_messages AS m {of_found m};
+SELECT {first} + g.place FROM JSON_TABLE(@inbox_rows, '$[*]' COLUMNS (place FOR ORDINALITY)) AS g;
+
+-- part: inbox_row
+STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = g.consumer AND m.message_id = g.id
+
+-- Marks the rows of insert_stripped as erased. It replaces the mark of a deleted row with the same number.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: mark_stripped
+INSERT INTO inbox_stored_marks (seq, erased_at) SELECT g.seq, {now} FROM {seqs $1}
+ON DUPLICATE KEY UPDATE canceled_at = NULL, erased_at = {now};
 
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --

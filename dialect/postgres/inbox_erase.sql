@@ -1,7 +1,7 @@
 -- Statements that erase the data of inbox messages, for PostgreSQL. Erasing also uses the
 -- statements of inbox_cancel.sql and find.sql.
 --
--- No index starts with the tenant, so the three scan statements read a table in pages. They return
+-- No index starts with the tenant, so the scan statements read a table in pages. The first three return
 -- every row of a page with these columns: sequence number or 0, consumer or queue name, message ID,
 -- and 1 if the row belongs to the tenant $1. A row without a tenant has the tenant of its inbox row.
 
@@ -12,9 +12,11 @@ SELECT {readable inbox_stored_marks} AND {readable inbox_schema_attempts};
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
 -- inbox row, and is otherwise NULL. Custom dialects may have scan_stored instead, without that column.
+-- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
 -- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
-       CASE WHEN coalesce(nullif(o.tenant_id, ''), (
+       CASE WHEN o.finished_at = 'epoch' AND (SELECT k.erased_at FROM inbox_stored_marks AS k WHERE k.seq = o.seq) IS NOT NULL THEN 0
+            WHEN coalesce(nullif(o.tenant_id, ''), (
            SELECT m.tenant_id FROM inbox_messages AS m
            WHERE m.consumer = split_part({owner o.consumer}, ' (as it was ', 1) AND m.message_id = o.message_id)) = $1::text THEN 1 ELSE 0 END,
        CASE WHEN o.state <> 'processed' AND o.tenant_id = ''
@@ -35,6 +37,15 @@ SELECT 0, a.name, a.message_id,
            SELECT m.tenant_id FROM inbox_messages AS m WHERE m.consumer = a.name AND m.message_id = a.message_id)) = $1::text THEN 1 ELSE 0 END)
 FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND (a.name, a.message_id) > ($2::text, $3::text)
 GROUP BY a.box, a.name, a.message_id ORDER BY a.box, a.name, a.message_id LIMIT $4::int;
+
+-- Returns a page of inbox rows. Columns: consumer, message ID, and the tenant if the message is
+-- processed, or else NULL.
+--
+-- Arguments: $1 consumer and $2 message ID after which the page starts, $3 page size.
+-- name: scan_processed
+SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END
+FROM inbox_messages AS m WHERE (m.consumer, m.message_id) > ($1::text, $2::text)
+ORDER BY m.consumer, m.message_id LIMIT $3::int;
 
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
 -- statements in find.sql, it skips from one consumer to the next in the index.
@@ -72,6 +83,26 @@ WHERE seq = $1::bigint;
 -- name: mark_erased
 INSERT INTO inbox_stored_marks (seq, erased_at) VALUES ($1::bigint, now())
 ON CONFLICT (seq) DO UPDATE SET erased_at = excluded.erased_at;
+
+-- Inserts a stripped row (see strip in inbox_cancel.sql) for each listed message that is processed and
+-- has no row in its consumer's main queue. Returns the sequence numbers of the new rows.
+--
+-- Arguments: $1 JSON array of {consumer, id}.
+-- name: insert_stripped
+INSERT INTO inbox_stored (consumer, message_id, tenant_id, state, topic, payload, metadata, finished_at)
+SELECT m.consumer, m.message_id, m.tenant_id, 'processed', '', '', '{}', 'epoch'
+FROM json_to_recordset($1::text::json) AS g(consumer text, id text) CROSS JOIN LATERAL (
+    SELECT consumer, message_id, tenant_id, state FROM inbox_messages WHERE consumer = g.consumer AND message_id = g.id OFFSET 0) AS m
+WHERE m.state = 'p'
+ON CONFLICT (consumer, message_id) DO NOTHING
+RETURNING seq;
+
+-- Marks the rows of insert_stripped as erased. It replaces the mark of a deleted row with the same number.
+--
+-- Arguments: $1 JSON array of sequence numbers.
+-- name: mark_stripped
+INSERT INTO inbox_stored_marks (seq, erased_at) SELECT r::text::bigint, now() FROM json_array_elements($1::text::json) AS r
+ON CONFLICT (seq) DO UPDATE SET canceled_at = NULL, erased_at = excluded.erased_at;
 
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --

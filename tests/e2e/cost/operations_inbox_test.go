@@ -199,6 +199,17 @@ var inboxOperations = []operation{
 		f.postpone(fromBroker(ctx), key, "")
 		equal(1, must(f.in.Erase(ctx, inbox.Erasure{Tenant: key.Tenant})).Canceled)
 	}},
+	{"inbox: erase a processed message", func(ctx context.Context, f *fixture) {
+		key := f.key()
+		f.transaction(ctx, func(ctx context.Context) { must(f.in.TryBegin(ctx, key)) })
+		must(f.in.Erase(ctx, inbox.Erasure{MessageID: key.MessageID}))
+		equal(true, must(f.in.Find(ctx, inbox.Lookup{MessageID: key.MessageID}))[0].Erased)
+	}},
+	{"inbox: read a page of inbox rows to erase", func(ctx context.Context, f *fixture) {
+		for _, after := range []string{"", subject.topic + "-processed-"} {
+			f.statement(ctx, "inbox_erase.sql scan_processed", subject.consumer, after, page)
+		}
+	}},
 	{"inbox: forget a consumer", func(ctx context.Context, f *fixture) {
 		o := owner{"projection", "views"} // sorts between the other consumers
 		f.insert(kind{state: "done", due: past}, o, f.id(), "FROM numbers WHERE i = 1")

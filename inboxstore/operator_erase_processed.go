@@ -1,0 +1,107 @@
+package inboxstore
+
+import (
+	"context"
+	"regexp"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A processed message may have only its inbox row. It has no data to erase, but needs a mark, or
+// ForgetProcessed would let its handler write the data again. A mark belongs to a stored row, so the
+// erasure inserts a stripped row, which the purge deletes together with the inbox row.
+
+// markProcessed marks the tenant's processed messages that the other scans have not found. They can be
+// numerous, so it uses one transaction per page.
+func (r *eraser) markProcessed(ctx context.Context) error {
+	type scanned struct {
+		holder
+		tenant *string // nil unless the message is processed
+	}
+	for last := (holder{}); ; {
+		args := []any{last.consumer, last.id, erasePage}
+		page, err := optional.Query(ctx, r.store.optional.erase, "scan_processed", args, func(rows uow.Rows) (row scanned, err error) {
+			err = rows.Scan(&row.consumer, &row.id, &row.tenant)
+			return row, err
+		})
+		if err != nil {
+			return err
+		}
+		var selected []inbox.Key
+		for _, row := range page {
+			if last = row.holder; row.tenant == nil || r.seen[last] || !r.isOther(last) || rowformat.IsDeadHookConsumer(last.consumer) {
+				continue
+			}
+			if ok, err := r.ownsProcessed(ctx, last.id, *row.tenant); err != nil {
+				return err
+			} else if ok {
+				selected = append(selected, inbox.Key{Consumer: last.consumer, MessageID: last.id})
+			}
+		}
+		if err := r.markPage(ctx, selected); err != nil || len(page) < erasePage {
+			return err
+		}
+	}
+}
+
+// ownsProcessed reports whether a processed message without stored rows belongs to the erasure's tenant,
+// or is a copy of one of the tenant's outbox messages; see [eraser.plan].
+func (r *eraser) ownsProcessed(ctx context.Context, id, tenant string) (bool, error) {
+	source := r.sourceOf(id)
+	if tenant != "" || source == nil {
+		return tenant == r.erasure.Tenant, nil
+	}
+	err := source.Load(ctx)
+	return identifiesCopy(source, id), err
+}
+
+// uniqueID matches a UUID or a ULID.
+var uniqueID = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
+
+// identifiesCopy reports whether the ID alone shows that a message is a copy of the loaded source. Another
+// producer can use the same serial number, and a rebuild must not skip its message.
+func identifiesCopy(source *erasure.Source, id string) bool {
+	return !source.Shared && uniqueID.MatchString(id)
+}
+
+// markPage marks messages in one transaction. If one of them is locked, it erases them separately.
+func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	s := r.store
+	err := s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		return s.withLockWait(ctx, tx.cancel, s.lockWait, func() error { return tx.insertMarks(ctx, keys...) })
+	}, eraseOption(r.erasure))
+	if !r.isLocked(err) {
+		return err
+	}
+	for _, key := range keys {
+		if err := r.message(ctx, holder{key.Consumer, key.MessageID}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// insertMarks marks processed messages as erased, unless they have a row in the main queue.
+func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
+	if !tx.erase.Has("insert_stripped") || !tx.erase.Has("mark_stripped") {
+		return nil
+	}
+	var seqs []int64
+	err := tx.erase.Each(ctx, "insert_stripped", []any{messageList(keys)}, func(rows uow.Rows) error {
+		var seq int64
+		err := rows.Scan(&seq)
+		seqs = append(seqs, seq)
+		return err
+	})
+	if err == nil && len(seqs) > 0 {
+		_, err = tx.erase.Exec(ctx, "mark_stripped", seqList(seqs...))
+	}
+	return err
+}
