@@ -131,8 +131,14 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 	if result != predicted || result.Canceled < owed || result.Messages < result.Canceled {
 		return fmt.Errorf("erased: the result is %+v after a dry run with %+v, for %d unfinished messages", result, predicted, owed)
 	}
+	return m.afterErasure(selected...)
+}
+
+// afterErasure updates the model, and requires that no data of the selected messages remains.
+func (m *machine) afterErasure(selected ...*record) error {
 	for _, r := range selected {
-		switch r.retained = true; {
+		m.model.eraseProcessed(r)
+		switch {
 		case r.canceled || !m.last.stored(r.id):
 			continue
 		case m.last.queued(r.id):
@@ -145,10 +151,16 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 	return m.checkNoData(selected)
 }
 
+// eraseByID follows the documentation of Erasure.Consumer: it also erases the message under the consumer's former name.
 func (m *machine) eraseByID(t *rapid.T) call {
 	r := m.target(t)
 	e := inbox.Erasure{MessageID: r.id, Consumer: pick(t, "", m.cfg.consumer(r.topic))}
-	return func() error { return m.erase(e, r) }
+	return func() error {
+		if former := m.cfg.bareName(r.topic); e.Consumer != "" && e.Consumer != former {
+			m.must(m.erase(inbox.Erasure{MessageID: r.id, Consumer: former}))
+		}
+		return m.erase(e, r)
+	}
 }
 
 // eraseByTenant follows the manual: it erases by id the messages whose tenant the inbox may not know. It pauses the consumers,
@@ -157,9 +169,10 @@ func (m *machine) eraseByTenant(t *rapid.T) call {
 	tenant := m.target(t).tenant
 	var known, unknown []*record
 	for _, r := range m.model.records {
+		processed := m.model.handled[m.model.id(r)] && !r.retained && !m.last.stored(r.id)
 		switch {
 		case r.tenant != tenant:
-		case !r.viaBroker || m.cfg.IdempotencyKeys && r.keyKnown:
+		case !r.viaBroker || m.cfg.IdempotencyKeys && (r.keyKnown || processed):
 			known = append(known, r)
 		default:
 			unknown = append(unknown, r)

@@ -1,12 +1,14 @@
 package lifecycle_test
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"pgregory.net/rapid"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -38,11 +40,19 @@ func (m *model) forget(consumer string, s snapshot) {
 }
 
 // forget rebuilds a consumer as the manual describes: it stops the service, forgets the consumer and its former name, and sends
-// the consumer's messages again.
+// the consumer's messages again. At least one of them is erased.
 func (m *machine) forget(t *rapid.T) call {
+	m.resumeAll() // a new pause would delay the call by 5 s
 	r := m.drawHealthy(t)
 	m.apply(t, func(t *rapid.T) call { return m.sendRecord(t, r) })
-	m.resumeAll() // a new pause would delay the call by 5 s
+	erased := m.healthyRecord(t, r.order)
+	erased.topic = r.topic
+	m.apply(t, func(t *rapid.T) call { return m.sendRecord(t, erased) })
+	// A dry run could count a rescued copy that the router is about to delete.
+	m.logf("erase %s", erased.id)
+	_, err := m.sys.inbox.Erase(m.ctx, inbox.Erasure{MessageID: erased.id})
+	m.must(errors.Join(err, m.afterErasure(erased)))
+	m.settle()
 	names := slices.Compact([]string{m.cfg.bareName(r.topic), m.cfg.consumer(r.topic)})
 	m.logf("forget %v", names)
 	return func() error {

@@ -11,7 +11,7 @@ type model struct {
 	handled map[identity]bool
 	// covered has the ids and keys that ever had an effect or are stored under the former consumer name. They may be skipped.
 	covered map[identity]bool
-	// withdrawn has the entries of handled that a cancellation or an erasure has added. Forgetting retains them.
+	// withdrawn has the entries of handled whose message is canceled or erased. Forgetting retains them.
 	withdrawn map[identity]bool
 	// compensated has the ids and keys for which the dead hook must not have another effect.
 	compensated map[identity]bool

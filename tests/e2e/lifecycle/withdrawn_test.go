@@ -20,6 +20,18 @@ func (m *model) eraseDead(r *record) {
 	r.close()
 }
 
+// eraseProcessed erases a message that may have had its effect. It then has no other, even if its consumer is forgotten.
+func (m *model) eraseProcessed(r *record) {
+	r.retained = r.retained || m.covered[m.id(r)] // its inbox row may have outlasted a purge
+	if !m.handled[m.id(r)] || r.canceled {
+		return
+	}
+	m.withdrawn[m.id(r)] = true
+	if len(r.bodies) == 1 {
+		m.withdrawn[m.key(r, r.bodies[0])] = true
+	}
+}
+
 // drawHealthy is like healthyRecord, with an ordering key that a broker's delivery has too.
 func (m *machine) drawHealthy(t *rapid.T) *record {
 	e := m.drawEvent(t)
@@ -122,7 +134,7 @@ func (m *machine) eraseInHandler(t *rapid.T) call {
 		if r.effects == 0 { // it is paused or blocked
 			return nil
 		}
-		r.retained = true
+		m.model.eraseProcessed(r)
 		m.counts["erase in the handler"]++
 		if found := m.findings(r); len(found) != 1 || found[0].State != inbox.StateHandled {
 			return fmt.Errorf("erased: %s has erased itself, and its state is %v", r.id, found)
