@@ -34,3 +34,16 @@ func TestF9_Forget(t *testing.T) {
 	require.Equal(t, map[string]any{"consumer": "mial", "forgotten": 0.0, "unknown": true, "suggestions": []any{"mail"}}, e.json(t, "inbox", "forget", "mial", "-y"))
 	require.Equal(t, map[string]any{"consumer": "mail", "forgotten": 1.0}, e.json(t, "inbox", "forget", "mail", "-y"))
 }
+
+func TestF9_ErasureWithoutStoredDataOutlastsForget(t *testing.T) {
+	e := migrated(t)
+	e.exec(t, `INSERT INTO inbox_messages (consumer, message_id, tenant_id) VALUES ('timeline', 'a', 'acme'), ('timeline', 'b', ''), ('timeline', 'c', '')`)
+	e.expect(t, "erase --id c --dry-run", exitOK, "no data to erase")
+	e.expect(t, "erase --id c", exitUsage, "--yes is required")
+	e.expect(t, "erase --tenant acme -y", exitOK, "a rebuild skips them", `action="erase"`)
+	e.expect(t, "erase --id b -y", exitOK, "a rebuild skips them", `action="erase"`)
+	e.expect(t, "inbox forget timeline -y", exitOK, "1 message of")
+	for _, id := range []string{"a", "b"} {
+		e.expect(t, "find "+id, exitOK, "erased")
+	}
+}

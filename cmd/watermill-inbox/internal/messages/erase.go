@@ -41,7 +41,8 @@ func EraseCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "erase", Short: "Erase the data of a message or a tenant",
 		Long: `Erase the payloads, metadata and error texts of messages in the inbox and the outbox, in every state.
-IDs, tenants and idempotency keys are kept, so duplicates are still skipped.
+IDs, tenants and idempotency keys are kept, so duplicates are still skipped. A processed message
+without stored data is not counted, but is marked as erased, so that it is also skipped after inbox forget.
 
 Erasing cancels every selected message that is unfinished or dead. Such a message is never delivered
 and cannot be replayed. The command counts these messages before it asks for confirmation.
@@ -142,11 +143,14 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 		if err := app.CanConfirm(); err != nil && !e.DryRun { // a script that lacks --yes fails with any data
 			return err
 		}
-		counted.DryRun = e.DryRun
-		if len(counted.Unverified) > 0 || counted.unattributed() > 0 {
-			return counted.show(app)
+		if len(counted.Unverified) == 0 && counted.unattributed() == 0 {
+			err = explainNoData(ctx, app, db, boxes, e)
 		}
-		return cmp.Or(counted.show(app), explainNoData(ctx, app, db, boxes, e))
+		if err != nil || e.DryRun || counted.Inbox == nil {
+			counted.DryRun = e.DryRun
+			return cmp.Or(counted.show(app), err)
+		}
+		app.Notef("The counts omit processed messages without stored data. Erasing marks them, so that a rebuild skips them.")
 	}
 	if total.Canceled > 0 {
 		app.Notef("WARNING: erasing cancels %s. A canceled message is never delivered and cannot be replayed.", pluralize(total.Canceled, "unfinished or dead messages"))
@@ -189,7 +193,7 @@ func newErasedJSON(b *erasure.Box) *erasedJSON {
 // explainNoData reports that nothing matches e. It fails the command if e has an unknown ID.
 func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []messageBox, e inbox.Erasure) error {
 	if e.MessageID == "" {
-		app.Notef("No data matches. It may be erased or purged already. Otherwise check the spelling, and erase messages that were stored without a tenant with --id.")
+		app.Notef("No data matches. It may be processed, erased or purged already. Otherwise check the spelling, and erase messages that were stored without a tenant with --id.")
 		return nil
 	}
 	for _, b := range boxes {
