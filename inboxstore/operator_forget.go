@@ -31,8 +31,8 @@ const forgetChunk = 1000
 //
 // A processed message loses its ID, its idempotency key, its failure count and its stored copies.
 // Other messages are not changed:
-//   - Canceled and erased messages are still skipped. [Store.Erase] does not mark a processed message
-//     that the inbox never stored, so that message is forgotten.
+//   - Canceled and erased messages are still skipped. Release d3c424f8 and earlier did not mark a processed
+//     message as erased unless it was stored, so repeat their erasures first.
 //   - Pending, retrying and dead messages stay stored. A dead hook does not run again.
 //   - A discarded message has no record, so its redelivery is handled.
 //
@@ -47,6 +47,7 @@ const forgetChunk = 1000
 // A consumer that has gained or lost a service prefix may also skip the messages that it processed
 // under its former name. That name may belong to another service, so its records are not deleted.
 // If any remain, ForgetProcessed finishes its work and returns an error that names the former consumer.
+// The database does not record NewService in the router's Config. If that is set, the error needs no action.
 //
 // It returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks privileges
 // on its tables.
@@ -335,8 +336,8 @@ func (f *forgetter) checkFormerNames(ctx context.Context, renames renameTimes) e
 		if found, err := f.hasFormerRecord(ctx, renames, f.consumer, former); err != nil {
 			return err
 		} else if found {
-			return fmt.Errorf("its own records are deleted, but without Config.NewService it also skips the messages that %[1]q processed before it; "+
-				"if %[1]q is its former name, forget that consumer too, and if it belongs to another service, set NewService", former)
+			return fmt.Errorf("its own records are deleted, but it may also skip the older messages of %[1]q; if %[1]q is its former name, "+
+				"forget that consumer too; if %[1]q belongs to another service and Config.NewService is set, start the rebuild", former)
 		}
 	}
 	return nil

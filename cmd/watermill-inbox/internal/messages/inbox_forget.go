@@ -61,7 +61,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	app.Audit("inbox forget", consumer, int(result.Forgotten)) // also after an error
 	count := pluralize(int(result.Forgotten), "messages")
 	if err != nil {
-		return fmt.Errorf("%s forgotten, but do not start the rebuild yet: %w", count, err)
+		return fmt.Errorf("%s forgotten; resolve this before the rebuild: %w", count, err)
 	}
 	return app.Print(result, func(w io.Writer) { output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", count, consumer)) })
 }
