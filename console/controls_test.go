@@ -193,7 +193,10 @@ func TestF5_ConsoleErases(t *testing.T) {
 			require.NotRegexp(t, `secret|Download|method="post"`, page)
 			b.get(t, path+"/payload", http.StatusGone)
 		}
-		require.Contains(t, b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme"), "There is no data to erase")
+		question = b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme")
+		require.Contains(t, question, "There is no data to erase")
+		require.Regexp(t, `action="[^"]*erase"`, question, "processed messages may still need their marks")
+		b.post(t, "erase", http.StatusOK, "tenant", "acme", "typed", "erase")
 
 		// The message page erases only that consumer's message.
 		path := "inbox/" + b.number(t, "other-in")
