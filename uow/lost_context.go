@@ -43,13 +43,18 @@ func (w *UnitOfWork) logLostContext(ctx context.Context, site string) {
 // call runs the callback of Do or Join, so that a lost context can be recognized by the call stack. It
 // fails if a call in the callback was refused.
 func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err error) {
-	before := ambient.Refusals()
-	defer func() { // also after a panic, because the goroutine's record must be removed
-		if refusal := t.refusal(before); refusal != nil && !errors.Is(err, refusal) {
-			err = errors.Join(refusal, err)
+	before, returned := ambient.Refusals(), false
+	defer func() {
+		if !returned { // sqlx's MustExec panics after a refusal
+			ambient.ForgetRefusals(before)
 		}
 	}()
-	return introspect.CallInUnit(ctx, t.request != nil, fn)
+	err = introspect.CallInUnit(ctx, t.request != nil, fn)
+	returned = true
+	if refusal := t.refusal(before); refusal != nil && !errors.Is(err, refusal) {
+		return errors.Join(refusal, err)
+	}
+	return err
 }
 
 // refusal returns the refusal that fails t, or nil. before is the result of [ambient.Refusals] at its start.

@@ -85,3 +85,10 @@ func RefusedSince(before uint64) error {
 	}
 	return nil
 }
+
+// ForgetRefusals replaces [RefusedSince] after a panic, whose stack still has the frames of the callback.
+func ForgetRefusals(before uint64) {
+	if refusals.Load() != before {
+		enforced.Delete(introspect.Goroutine())
+	}
+}
