@@ -136,7 +136,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 		return nil, err
 	}
 	err = c.run(ctx, scope, Classify(query, true), func(q querier) (Reader, error) {
-		source, err := q.QueryContext(ctx, query, arguments(args)...) //nolint:sqlclosecheck // rows closes them
+		source, err := q.QueryContext(ctx, query, arguments(args)...)
 		if err != nil {
 			return nil, err
 		}

@@ -115,7 +115,7 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 		return nil, err
 	}
 	err = s.run(ctx, scope, Classify(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
-		source, err := prepared.QueryContext(ctx, arguments(args)...) //nolint:sqlclosecheck // rows closes them
+		source, err := prepared.QueryContext(ctx, arguments(args)...)
 		if err != nil {
 			return nil, err
 		}

@@ -162,7 +162,7 @@ func fromSQL(db sqlDBTX) database {
 			return err
 		},
 		query: func(ctx context.Context, query string) (rows, error) {
-			r, err := db.QueryContext(ctx, query) //nolint:rowserrcheck,sqlclosecheck // the caller does both
+			r, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // close checks it
 			return rows{r.Next, r.Scan, func() error { _ = r.Close(); return r.Err() }}, err
 		},
 	}
