@@ -3,6 +3,8 @@ package txmark
 import (
 	"context"
 	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
 // Carried is the context key under which package uow stores its transactions. The value is also
@@ -14,9 +16,11 @@ type separate struct{}
 // Required is set once the process has an ambient database or a guard, which refuse unmarked calls.
 var Required atomic.Bool
 
-// Separate returns a context that carries no transaction, and is marked.
+// Separate returns a context that carries no transaction, and is marked. A request for a handler
+// transaction needs no mark, and Do would not recognize it inside another context.
 func Separate(ctx context.Context) context.Context {
-	if ctx.Value(Carried{}) == (separate{}) {
+	_, request := ctx.(*connpool.Request)
+	if value := ctx.Value(Carried{}); value == (separate{}) || request && value == nil {
 		return ctx
 	}
 	return context.WithValue(ctx, Carried{}, separate{})
