@@ -86,7 +86,7 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		b.AddMiddleware(middleware.Recover, wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
 		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 	}
-	const named = `middlewares="?router_test.signOutput \(compat_output_test.go:\d+\)[^,]`
+	const named = `middlewares="?router_test.signOutput \(compat_output_test.go:\d+\)([^,]|$)`
 	for name, setup := range map[string]func(*bench){
 		"router":  func(b *bench) { add(b); b.AddMiddleware(signOutput) },
 		"handler": func(b *bench) { add(b).AddMiddleware(signOutput) },
