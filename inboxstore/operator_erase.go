@@ -427,7 +427,7 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 	whole := planErasure(inbox.Erasure{}, c, attempts)
 	foreign := whole.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), func(tenant string) bool { return tenant != "" })
 	matches, err := tx.matches(ctx, source, whole.rows)
-	whole.mark = whole.mark && !foreign && (matches || identifiesCopy(source, c.id))
+	whole.mark = whole.mark && !foreign && (matches || source.IdentifiesCopy())
 	switch {
 	case err != nil:
 	case whole.isEmpty():

@@ -2,10 +2,8 @@ package inboxstore
 
 import (
 	"context"
-	"regexp"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -56,16 +54,7 @@ func (r *eraser) ownsProcessed(ctx context.Context, id, tenant string) (bool, er
 		return tenant == r.erasure.Tenant, nil
 	}
 	err := source.Load(ctx)
-	return identifiesCopy(source, id), err
-}
-
-// uniqueID matches a UUID or a ULID.
-var uniqueID = regexp.MustCompile(`(?i)^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|0[1-9][0-9a-hjkmnp-tv-z]{24})$`)
-
-// identifiesCopy reports whether the ID alone shows that a message is a copy of the loaded source. Another
-// producer can use the same serial number, and a rebuild must not skip its message.
-func identifiesCopy(source *erasure.Source, id string) bool {
-	return !source.Shared && uniqueID.MatchString(id)
+	return source.IdentifiesCopy(), err
 }
 
 // markPage marks messages in one transaction. If one of them is locked, it erases them separately.

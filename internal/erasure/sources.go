@@ -32,6 +32,10 @@ func NewSource(id string, readShared func(context.Context) (bool, error)) *Sourc
 	return &Source{uniqueID: uniqueID.MatchString(id), readShared: readShared}
 }
 
+// IdentifiesCopy reports whether the ID alone shows that a message is a copy of the loaded source. Another
+// producer can use the same serial number, and a rebuild must not skip its message.
+func (s *Source) IdentifiesCopy() bool { return !s.Shared && s.uniqueID }
+
 // Load sets Shared. Call it before Matches, outside a transaction. s may be nil.
 func (s *Source) Load(ctx context.Context) (err error) {
 	if s == nil || s.readShared == nil {

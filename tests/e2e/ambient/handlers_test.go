@@ -2,6 +2,7 @@ package ambient
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	wmsql "github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -20,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqluow"
 )
 
@@ -234,5 +237,77 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 		for _, site := range sites {
 			require.True(t, log.Has("error", "context_lost", site), site)
 		}
+	})
+}
+
+func TestA29_BatchHandlerChargesOnce(t *testing.T) {
+	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
+		queue, ids, handle := fake.NewQueue(8, 100), orders(12), failing(f.open(t).save)
+		queue.Send(append(ids, ids...)...)
+		log := f.serve(t, func(r *router.Router) {
+			r.AddBatchHandler("billing", "orders", queue, router.BatchConfig{MaxMessages: 4}, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
+				for _, msg := range batch {
+					if err := handle(msg); err != nil {
+						return nil, err
+					}
+				}
+				return nil, nil
+			})
+		})
+		require.Eventually(t, func() bool { return queue.Acks() == 2*len(ids) }, patience, tick)
+		f.await(t, log, processed, len(ids))
+		require.Equal(t, ids, f.committed(t))
+	})
+}
+
+func TestA26_A29_StricterLevelOfBeginIsRejected(t *testing.T) {
+	onDrivers(t, []string{"postgres", "mariadb", "pgxpool"}, func(t *testing.T, f *fixture) {
+		var begin func(context.Context) error
+		if f.native != nil {
+			db := pgxuow.Ambient(f.work)
+			begin = func(ctx context.Context) error {
+				return pgx.BeginTxFunc(ctx, db, pgx.TxOptions{IsoLevel: pgx.Serializable}, func(pgx.Tx) error { return nil })
+			}
+		} else {
+			db := f.sql(t)
+			begin = func(ctx context.Context) error {
+				tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelSerializable})
+				if err != nil {
+					return err
+				}
+				return tx.Commit()
+			}
+		}
+		for _, level := range []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelSerializable} {
+			t.Run(level.String(), func(t *testing.T) {
+				queue, result := fake.NewQueue(1, 1), make(chan error, 1)
+				queue.Send(level.String())
+				f.serve(t, func(r *router.Router) {
+					r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Isolation: level}), func(msg *message.Message) error {
+						result <- begin(msg.Context())
+						return nil
+					})
+				})
+				require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
+				if err := <-result; level == sql.LevelSerializable {
+					require.NoError(t, err)
+				} else {
+					require.ErrorContains(t, err, "isolation_level_ignored")
+				}
+			})
+		}
+	})
+}
+
+// On pgxpool, the call also passes Guard.
+func TestA29_LogOnlyCommitsSeparately(t *testing.T) {
+	onDrivers(t, allDrivers[1:], func(t *testing.T, f *fixture) { // SQLite has one writer
+		db := f.open(t, uow.LogOnly())
+		require.Equal(t, errInjected, f.work.Do(t.Context(), func(ctx context.Context) error {
+			require.NoError(t, db.save(ctx, "rolled back"))
+			require.NoError(t, db.save(context.Background(), "a"))
+			return errInjected
+		}))
+		require.Equal(t, []string{"a"}, f.committed(t))
 	})
 }
