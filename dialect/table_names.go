@@ -91,7 +91,10 @@ func isSuffix(s string) bool {
 
 // ownTables lists the suffixes that form the name of an auxiliary table when appended to a table
 // name. Such names are qualified with the schema, unlike index and constraint names.
-var ownTables = []string{"_ids", "_numbers", "_pauses", "_activity", "_attempts", "_marks", "_schedules", "_recurring", "_routers", "_unclassified"}
+var ownTables = []string{
+	"_ids", "_numbers", "_pauses", "_activity", "_attempts", "_marks", "_schedules", "_recurring", "_routers", "_unclassified",
+	"_reports", "_errors",
+}
 
 // Rewrite replaces the default table names in sql with the configured names, in double quotes.
 // Table names are qualified with Schema if it is set. Index and constraint names, which consist of

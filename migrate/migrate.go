@@ -18,8 +18,9 @@
 //     reads each table once per index.
 //  6. Adds inbox_schema_routers for heartbeats.
 //  7. Adds outbox_messages_unclassified, which counts unclassified publish errors separately.
+//  8. Adds inbox_schema_reports and outbox_messages_errors, from which the console reads incidents.
 //
-// The tables of migrations 3, 4, 6 and 7 start empty, and are optional. A service that lacks them, or
+// The tables of migrations 3, 4 and 6 to 8 start empty, and are optional. A service that lacks them, or
 // lacks privileges on them, runs without their features and gains them without a restart. With custom
 // table names, each of these names starts with the configured name instead.
 package migrate
@@ -50,7 +51,7 @@ import (
 // A table is large above 8 MB on PostgreSQL, or 10,000 rows on MySQL and SQLite. Call
 // [BuildIndexes] afterward.
 //
-// If the role may not create tables, Up stops before migration 3, 4, 6 or 7, whose tables are optional.
+// If the role may not create tables, Up stops before migration 3, 4, 6, 7 or 8, whose tables are optional.
 // [Version] then returns the last applied migration.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)

@@ -27,6 +27,8 @@ func TestE11_StatsPrintsTheSummary(t *testing.T) {
 		"kind": "no_live_process", "text": "No live process seen for 1 consumer; last heartbeat 1 h ago", "consumers": []any{"billing"},
 	}}, e.json(t, "stats", "--consumer", "billing")["summary"])
 
+	e.expect(t, "migrate down --to 7 -y", exitOK)
+	e.expect(t, "check", exitOK, "WARN", "migration 8 is not applied", "migrate up")
 	e.expect(t, "migrate down --to 6 -y", exitOK)
 	e.expect(t, "check", exitOK, "WARN", "migration 7 is not applied", "migrate up")
 	e.expect(t, "migrate down --to 5 -y", exitOK)

@@ -2,6 +2,7 @@ package control_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,9 +49,11 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
 				historyRun(t, r)()
 				require.True(t, log.Has("error", "event=startup_warnings", "control_tables_unusable"), log)
-				require.NotContains(t, err.Error(), "inbox_schema_routers", "a router works without a heartbeat")
-				require.NotContains(t, err.Error(), "outbox_messages_unclassified", "a forwarder works with a single count")
-				for _, table := range tables[4 : len(tables)-2] {
+				minor := slices.Index(tables, "inbox_schema_routers")
+				for _, table := range tables[minor:] {
+					require.NotContains(t, err.Error(), table, "a router works without the tables of migration 6 and later")
+				}
+				for _, table := range tables[4:minor] {
 					require.ErrorContains(t, err, table)
 					require.Equal(t, 1, log.Count("error", "event=control_tables_unusable", table), log)
 					require.GreaterOrEqual(t, strings.Count(err.Error(), table), 2, "the list and the causes name each table: %v", err)

@@ -12,12 +12,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 )
 
-// controlTables returns the tables of migrations 3, 4, 6 and 7, which a service can run without.
+// controlTables returns the tables of migrations 3, 4 and 6 to 8, which a service can run without.
 func controlTables(names dialect.Names) []probedTable {
 	return []probedTable{
 		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
 		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
 		{names.Outbox + "_recurring", "name"}, {names.Version + "_routers", "id"}, {names.Outbox + "_unclassified", "seq"},
+		{names.Version + "_reports", "id"}, {names.Outbox + "_errors", "seq"},
 	}
 }
 
@@ -31,6 +32,8 @@ func minorTables(names dialect.Names) map[string]minorTable {
 	return map[string]minorTable{
 		names.Version + "_routers":     {6, "the console and stats cannot show whether a consumer has a live process"},
 		names.Outbox + "_unclassified": {7, "unclassified publish errors count toward the limit of 5 rejections"},
+		names.Version + "_reports":     {8, "the console and stats cannot show stopped forwarders, or deliveries that time out before their handler"},
+		names.Outbox + "_errors":       {8, "the console, stats and failures omit publish errors that are not rejections"},
 	}
 }
 

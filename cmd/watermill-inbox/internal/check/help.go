@@ -22,8 +22,8 @@ remaining checks.
 These checks report warnings, which do not affect the exit code. However, the exit code is 1 if the
 query for "durability", "access" or "index" returns an error.
 
-  - "operator controls": Migration 3, 4, 6 or 7 is not applied, or the role lacks a privilege on
-    their nine tables. The remedy lists the GRANT statements.
+  - "operator controls": Migration 3, 4, 6, 7 or 8 is not applied, or the role lacks a privilege on
+    their tables. The remedy lists the GRANT statements.
   - "durability": A crash can lose committed transactions.
   - "sequence": A sequence is behind the numbers in its table.
   - "encoding": The database encoding cannot store all Unicode characters.
