@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// Gate limits the handler transactions on one pool. Each transaction holds a slot, and requests
-// wait for a slot in the order of their arrival, unless they are [Request.Urgent].
+// Gate limits the handler transactions on one pool. Each transaction holds a slot. The consumers
+// share the slots fairly; see [shares].
 //
-// There is one exception to the limit. An in-process broker can deliver a message with the context
+// Nesting is an exception to the limit. An in-process broker can deliver a message with the context
 // of the publishing handler, which may hold a slot while it waits for the ack. Such nested requests
 // can exceed the limit, one at a time for each level of nesting.
 type Gate struct {
@@ -26,9 +26,8 @@ type Gate struct {
 
 	mu     sync.Mutex
 	open   map[*Request]struct{} // admitted and not yet released
-	slots  int                   // open requests that are subject to the limit
+	shares shares                // the open and waiting requests that are subject to the limit
 	excess []*Request            // open requests that were admitted above the limit, outermost first
-	queue  list.List             // waiting requests
 	nested list.List             // the waiting requests that have parents
 	watch  watch
 }
@@ -59,16 +58,15 @@ func (g *Gate) Acquire(r *Request) error {
 	}
 	size := g.stats().Size
 	g.mu.Lock()
-	if r.Spare < 0 || g.queue.Len() == 0 && g.hasRoom(r, size) {
+	g.shares.note(r)
+	if r.Spare < 0 || g.shares.waiting == 0 && g.shares.hasRoom(r, size) {
 		g.admit(r)
 		g.mu.Unlock()
 		return nil
 	}
 	ready := make(chan struct{})
-	r.ready, r.queued = ready, g.queue.PushBack(r)
-	if r.Urgent {
-		g.queue.MoveToFront(r.queued)
-	}
+	r.ready = ready
+	g.shares.enqueue(r)
 	if r.parents = g.parentsOf(r); len(r.parents) > 0 {
 		r.nested = g.nested.PushBack(r)
 	}
@@ -126,9 +124,7 @@ func (r *Request) Release() {
 		return
 	}
 	delete(g.open, r)
-	if r.Spare >= 0 {
-		g.slots--
-	}
+	g.shares.hold(r, -1)
 	if i := slices.Index(g.excess, r); i >= 0 {
 		g.excess = slices.Delete(g.excess, i, i+1)
 	}
@@ -148,27 +144,20 @@ func (g *Gate) isOpen(r *Request) bool {
 	return open
 }
 
-func (g *Gate) hasRoom(r *Request, size int) bool {
-	limit := r.limit(size)
-	return limit == 0 || g.slots < limit
-}
-
 func (g *Gate) admit(r *Request) {
 	g.open[r] = struct{}{}
-	if r.Spare >= 0 {
-		g.slots++
-	}
+	g.shares.hold(r, 1)
 	g.startWatch()
 }
 
 // dispatch admits the waiting requests for which there is room.
 func (g *Gate) dispatch() {
-	if g.queue.Len() == 0 {
+	if g.shares.waiting == 0 {
 		return
 	}
 	size := g.stats().Size // it can change at any time
-	for e := g.queue.Front(); e != nil && g.hasRoom(e.Value.(*Request), size); e = g.queue.Front() {
-		g.wake(e.Value.(*Request))
+	for r := g.shares.next(size); r != nil; r = g.shares.next(size) {
+		g.wake(r)
 	}
 	for e := g.nested.Front(); e != nil; e = e.Next() {
 		if r := e.Value.(*Request); g.mayExceed(r) {
@@ -186,11 +175,11 @@ func (g *Gate) wake(r *Request) {
 }
 
 func (g *Gate) dequeue(r *Request) {
-	g.queue.Remove(r.queued)
+	g.shares.dequeue(r)
 	if r.nested != nil {
 		g.nested.Remove(r.nested)
 	}
-	r.queued, r.nested, r.parents = nil, nil, nil
+	r.nested, r.parents = nil, nil
 }
 
 // mayExceed reports whether the nested request r can be admitted above the limit.

@@ -22,7 +22,7 @@ type Request struct {
 	// Members holds the contexts of the messages, if several share the transaction. The wait for a
 	// slot ends when any of them is canceled.
 	Members []context.Context
-	// Consumer names the handler in a [Stall].
+	// Consumer identifies the share of the pool that the transaction uses, and names it in a [Stall].
 	Consumer string
 	// Reporter receives the transaction's problems.
 	Reporter Reporter
@@ -33,6 +33,7 @@ type Request struct {
 	parents        []*Request // see Gate.parentsOf
 	ready          chan struct{}
 	queued, nested *list.Element
+	arrival        int64     // orders the waiting requests
 	began          time.Time // zero until the transaction has a connection
 	waits          int64     // Stats.Waits at that time
 }

@@ -71,7 +71,7 @@ func (g *Gate) check() {
 // stall returns the stall and its oldest transaction if a report is due, and otherwise nil.
 func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 	w := &g.watch
-	s = Stall{Duration: now.Sub(w.progress), Pool: g.stats(), Waiting: g.queue.Len()}
+	s = Stall{Duration: now.Sub(w.progress), Pool: g.stats(), Waiting: g.shares.waiting}
 	if s.Pool.Size == 0 || s.Pool.InUse < s.Pool.Size {
 		w.full = time.Time{}
 	} else if w.full.IsZero() {

@@ -1,0 +1,114 @@
+package connpool
+
+import (
+	"cmp"
+	"container/list"
+)
+
+// shares divides the slots of a [Gate] among consumers, so that a consumer whose handlers hang does
+// not stop the others. The gate's mutex guards it. Three rules apply:
+//   - A free slot goes to the waiting consumer that holds the fewest, and then to the oldest request.
+//   - Once a second consumer has used the pool, the last slot goes only to a consumer that holds none.
+//   - If one consumer took all slots before that, another can borrow a spare connection; see mayBorrow.
+//
+// A [Request.Urgent] goes first, and can take the last slot.
+type shares struct {
+	slots int            // held by all consumers
+	held  map[string]int // by consumer, without zeros
+
+	waiting  int
+	queues   map[string]*list.List // the waiting requests by consumer, without empty lists
+	arrivals int64
+
+	first   *string // the first consumer that asked for a slot
+	several bool    // another consumer has asked since
+}
+
+// note records that the consumer of r uses the pool.
+func (s *shares) note(r *Request) {
+	switch {
+	case r.Spare < 0:
+	case s.first == nil:
+		consumer := r.Consumer
+		s.first, s.held, s.queues = &consumer, map[string]int{}, map[string]*list.List{}
+	case *s.first != r.Consumer:
+		s.several = true
+	}
+}
+
+// hold adds n to the slots that the consumer of r holds.
+func (s *shares) hold(r *Request, n int) {
+	if r.Spare < 0 {
+		return
+	}
+	s.slots += n
+	if n += s.held[r.Consumer]; n > 0 {
+		s.held[r.Consumer] = n
+	} else {
+		delete(s.held, r.Consumer)
+	}
+}
+
+// hasRoom reports whether r can take a slot of a pool with the given size.
+func (s *shares) hasRoom(r *Request, size int) bool {
+	limit := r.limit(size)
+	switch free := limit - s.slots; {
+	case limit == 0, free > 1:
+		return true
+	case free == 1:
+		return !s.several || r.Urgent || s.held[r.Consumer] == 0
+	default:
+		return free == 0 && s.mayBorrow(r, size-limit)
+	}
+}
+
+// mayBorrow reports whether r can use a spare connection while all slots are held. One connection
+// must stay free, or handlers that query the pool directly could deadlock. A number of spare
+// connections that the application has chosen is never reduced.
+func (s *shares) mayBorrow(r *Request, spare int) bool {
+	return r.Spare == 0 && spare > 1 && len(s.held) == 1 && s.held[r.Consumer] == 0
+}
+
+func (s *shares) enqueue(r *Request) {
+	queue := s.queues[r.Consumer]
+	if queue == nil {
+		queue = list.New()
+		s.queues[r.Consumer] = queue
+	}
+	s.waiting++
+	s.arrivals++
+	r.arrival, r.queued = s.arrivals, queue.PushBack(r)
+	if r.Urgent {
+		queue.MoveToFront(r.queued)
+	}
+}
+
+func (s *shares) dequeue(r *Request) {
+	queue := s.queues[r.Consumer]
+	if queue.Remove(r.queued); queue.Len() == 0 {
+		delete(s.queues, r.Consumer)
+	}
+	s.waiting--
+	r.queued = nil
+}
+
+// next returns the waiting request that gets the next slot, or nil if there is no room for it. Later
+// requests do not overtake it, because a handler with fewer spare connections would then starve it.
+func (s *shares) next(size int) (best *Request) {
+	for _, queue := range s.queues {
+		if r := queue.Front().Value.(*Request); best == nil || s.precedes(r, best) {
+			best = r
+		}
+	}
+	if best == nil || !s.hasRoom(best, size) {
+		return nil
+	}
+	return best
+}
+
+func (s *shares) precedes(a, b *Request) bool {
+	if a.Urgent != b.Urgent {
+		return a.Urgent
+	}
+	return cmp.Or(cmp.Compare(s.held[a.Consumer], s.held[b.Consumer]), cmp.Compare(a.arrival, b.arrival)) < 0
+}
