@@ -251,7 +251,7 @@ func (e *executor) afterTransient(f failure) error {
 		e.nacks.set(key, f.nacks)
 	}
 	if d.action != nack {
-		logHandlerFailed.Log(e.cfg.Logger, f.cause, fields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
+		logDelivery(e.ctx, e.cfg.Logger, f.cause, fields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
 	}
 	if d.action == retryLater {
 		_, err := e.settle(e.names.Failed(e.ctx), f)
@@ -390,7 +390,7 @@ func (e *executor) hold(res result) error {
 // retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
 func (e *executor) retryDeadHook(dead result, hookErr error) error {
 	r, f := dead.record, dead.failure
-	logDeadHookFailed.Log(e.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
+	logDeadHookFailed.LogRepeating(e.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 	// The cause is not wrapped, because a permanent error or a requested delay no longer applies.
 	f.kind, f.cause = hookFailed, fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
 	res, err := e.writer.write(r, f)

@@ -151,12 +151,12 @@ func (j *job) untilAvailable(call func() error) error {
 }
 
 func (j *job) logUnavailable(err error) {
-	logDatabaseUnavailable.Log(j.cfg.Logger, err, fields(j.record.Key))
+	logDatabaseUnavailable.LogRepeating(j.cfg.Logger, err, fields(j.record.Key))
 }
 
 // logUncounted logs a failed write of a failure record. It does nothing if err is nil.
 func (j *job) logUncounted(err error, operation string, key inbox.Key) {
 	if err != nil {
-		logFailureNotRecorded.Log(j.cfg.Logger, err, fields(key).Add(watermill.LogFields{"operation": operation}))
+		logFailureNotRecorded.LogRepeating(j.cfg.Logger, err, fields(key).Add(watermill.LogFields{"operation": operation}))
 	}
 }

@@ -73,7 +73,7 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	}
 	var named *identity.Record
 	for refused := true; refused && err == nil; {
-		err = retryLookup(q.ctx, q.policy.Ending, func(err error) { line.Log(q.cfg.Logger, err, fields(q.record.Key)) }, func() (err error) {
+		err = retryLookup(q.ctx, q.policy.Ending, func(err error) { line.LogRepeating(q.cfg.Logger, err, fields(q.record.Key)) }, func() (err error) {
 			kept, named, err = q.tryBehind(named, key, how)
 			if refused = errors.Is(err, delivery.ErrBlocked); refused {
 				return nil

@@ -310,7 +310,7 @@ func (w writer) logNextTry(r identity.Record, attempts int, wait time.Duration, 
 }
 
 func (w writer) logUnstored(err error, r identity.Record) {
-	logFailedMessageNotStored.Log(w.cfg.Logger, err,
+	logFailedMessageNotStored.LogRepeating(w.cfg.Logger, err,
 		fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
 }
 

@@ -55,7 +55,7 @@ func (b *batcher) together(batch []*member) (left []*member) {
 		return append(others, failed...)
 	}
 	restore(batch)
-	logBatchRolledBack.Log(b.cfg.Inbox.Logger, watermill.LogFields{
+	logBatchRolledBack.LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
 		"consumer": batch[0].key.Consumer, "messages": len(batch), "cause": inbox.Clean(err.Error(), shortErrorLength),
 	})
 	return batch

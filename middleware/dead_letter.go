@@ -3,6 +3,7 @@ package middleware
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"strings"
@@ -31,7 +32,9 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 		return nil, err
 	}
 	logger := cfg.Logger.With(watermill.LogFields{"dead_letter_topic": topic})
-	say := logFailures(cfg, logger, logDeadLetterTopic.Log)
+	say := logFailures(cfg, func(_ context.Context, _ watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+		logDeadLetterTopic.Log(logger, err, fields)
+	})
 	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(asReceived(next))) }, nil
 }
 

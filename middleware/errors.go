@@ -52,7 +52,10 @@ func (c *UnitOfWorkConfig) expired(msg *message.Message, when string, err error)
 		return err
 	}
 	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
-	logTimedOutInQueue.Log(c.Logger, err, watermill.LogFields{
+	if d := delivery.Of(msg); d != nil {
+		d.FailureLogged.Store(true)
+	}
+	logTimedOutInQueue.LogRepeating(c.Logger, err, watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
 	})
 	return err

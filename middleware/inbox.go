@@ -71,7 +71,7 @@ func (c *InboxConfig) setDefaults() {
 	if c.Consumer == nil {
 		c.Consumer = defaultConsumer
 	}
-	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{})
+	c.Logger = logline.Summarizing(cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{}))
 }
 
 func (c InboxConfig) functions() identity.Functions {

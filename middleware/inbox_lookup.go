@@ -66,7 +66,7 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 			}
 			seen := false
 			err := retryLookup(ctx, closing, func(err error) {
-				logFormerNameLookupFailed.Log(cfg.Logger, err, fields(key))
+				logFormerNameLookupFailed.LogRepeating(cfg.Logger, err, fields(key))
 			}, func() (err error) {
 				seen, err = store.Seen(ctx, key)
 				return err

@@ -353,7 +353,7 @@ func (h *hold) release(ctx context.Context) {
 		return h.store.ReleaseLease(ctx, h.key, h.lease)
 	}, uow.Retry(h.unitOfWork.cfg.Retries))
 	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
-		logLeaseNotReleased.Log(h.cfg.Inbox.Logger, err, fields(h.key))
+		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
 	}
 }
 

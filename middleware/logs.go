@@ -10,19 +10,19 @@ import (
 
 // Handler failures and retries.
 var (
-	logRunFailed = logline.Info{
+	logRunFailed = logline.Debug{
 		Event:   "handler_run_failed",
 		Message: "A try of the handler failed; its work is rolled back",
 		Detail:  "One run of the handler failed. If the error and Retry.Tries allow, the handler runs again in the same delivery after a short delay. Remote calls and other writes outside the message's transaction, as in leased mode, are not rolled back.",
 	}
-	// Use this event to count failed deliveries. Watermill logs "Handler returned error" as well, but
-	// only if the delivery is nacked.
+	// A failed delivery logs this line, and repeats are summarized. To count failed deliveries, add up the
+	// field "count", which is 1 if it is missing.
 	logHandlerFailed = logline.Error{
 		Event:   "handler_failed",
 		Message: "Handler failed; its work is rolled back",
 		Detail:  "The handler will not run again in this delivery. The message is retried later or dead-lettered. Remote calls and other writes outside the message's transaction, as in leased mode, are not rolled back.",
 	}
-	logRetryScheduled = logline.Info{
+	logRetryScheduled = logline.Debug{
 		Event:   "retry_scheduled",
 		Message: "Message has failed and is tried again later",
 		Detail:  "The message's next retry is due at the time in the next_try_at field.",

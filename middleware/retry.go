@@ -13,7 +13,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
@@ -51,10 +50,10 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		if retry.Tries > 1 { // a failure that a retry may fix is not logged as an error
-			next = logFailures(cfg, cfg.Logger, info(logRunFailed))(next)
+			next = logFailures(cfg, logRun)(next)
 		}
 		next = retry.withBackoff(markPermanent(next, retry.Permanent))
-		return logFailures(cfg, cfg.Logger, logHandlerFailed.Log)(next)
+		return logFailures(cfg, logDelivery)(next)
 	}
 }
 
@@ -119,11 +118,11 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 
 // logFailures returns a middleware that logs each failure with the message's UUID. It ignores
 // transient errors (see [inbox.Transient]) and errors caused by the cancellation of the delivery.
-func logFailures(cfg InboxConfig, logger watermill.LoggerAdapter, write func(watermill.LoggerAdapter, error, watermill.LogFields)) message.HandlerMiddleware {
+func logFailures(cfg InboxConfig, write func(context.Context, watermill.LoggerAdapter, error, watermill.LogFields)) message.HandlerMiddleware {
 	log := func(ctx context.Context, msg *message.Message, err error) {
 		interrupted := errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Canceled)
 		if !inbox.Transient(err) && !interrupted {
-			write(logger, err, watermill.LogFields{
+			write(ctx, cfg.Logger, err, watermill.LogFields{
 				"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": cfg.Consumer(msg), "topic": message.SubscribeTopicFromCtx(ctx),
 			})
 		}
@@ -140,11 +139,17 @@ func logFailures(cfg InboxConfig, logger watermill.LoggerAdapter, write func(wat
 	}
 }
 
-// info adapts an info line for logFailures, by moving the error into a field.
-func info(line logline.Info) func(watermill.LoggerAdapter, error, watermill.LogFields) {
-	return func(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-		line.Log(logger, fields.Add(watermill.LogFields{"error": err.Error()}))
+// logRun logs one failed run of the handler.
+func logRun(_ context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+	logRunFailed.Log(logger, fields.Add(watermill.LogFields{"error": err.Error()}))
+}
+
+// logDelivery writes the line of a failed delivery.
+func logDelivery(ctx context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+	if d := delivery.In(ctx); d != nil {
+		d.FailureLogged.Store(true)
 	}
+	logHandlerFailed.LogRepeating(logger, err, fields)
 }
 
 // testStep returns nil unless package routertest delivers the message.

@@ -74,7 +74,7 @@ func (c *UnitOfWorkConfig) setDefaults() {
 	c.Retries = cmp.Or(c.Retries, 10)
 	c.WaitInitial = cmp.Or(c.WaitInitial, time.Second)
 	c.WaitMax = cmp.Or(c.WaitMax, 5*time.Second)
-	c.Logger = cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{})
+	c.Logger = logline.Summarizing(cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{}))
 	if c.Consumer == nil {
 		c.Consumer = defaultConsumer
 	}
@@ -208,7 +208,7 @@ func (u *unitOfWork) once(ctx context.Context, msg *message.Message, m *member, 
 			asDelivered.Restore(msg)
 		}
 		if tries == 2 {
-			logTransactionConflict.Log(u.cfg.Logger, u.fields(msg))
+			logTransactionConflict.LogRepeating(u.cfg.Logger, nil, u.fields(msg))
 		}
 		msg.SetContext(ctx)
 		produced, err = next(msg)

@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -117,6 +118,7 @@ func (f *Forwarder) validate() error {
 }
 
 func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subject) *Forwarder {
+	cfg.Logger = logline.Summarizing(cfg.Logger)
 	f := &Forwarder{
 		source: source, deliver: deliver, cfg: cfg, subject: of,
 		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: telemetry.NewTracer(of.span, of.kind),

@@ -176,7 +176,7 @@ func (s *session) resolveSuspects() {
 func (s *session) resolveSuspectsLocked() {
 	s.rejectSuspects()
 	for _, suspect := range s.suspects {
-		s.f.logError(logFailureUnclassified, truncateError(suspect.err), s.f.fields(suspect.lane[0].claimed))
+		s.f.logRepeating(logFailureUnclassified, truncateError(suspect.err), s.f.fields(suspect.lane[0].claimed))
 		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
 	}
 	if len(s.suspects) > 0 {

@@ -33,6 +33,7 @@ func (f *Forwarder) Run(ctx context.Context) error {
 		return ErrRunning
 	}
 	defer f.running.Store(false)
+	defer logline.Flush(f.cfg.Logger)
 	defer f.recordActivity()()
 	r := &run{session: newSession(ctx, f), queue: make(chan []*item, 2*f.cfg.Batch), quiet: newWake()}
 	defer r.joinPeers()()

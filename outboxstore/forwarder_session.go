@@ -305,7 +305,7 @@ func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 		s.f.count(s.f.metrics.Dead, c)
 		s.f.logError(logRejectionsExhausted, truncateError(err), fields)
 	} else {
-		s.f.logError(logMessageRejected, truncateError(err), fields)
+		s.f.logRepeating(logMessageRejected, truncateError(err), fields)
 	}
 	lane[0].done = true
 	s.out.reject = append(s.out.reject, Rejection{

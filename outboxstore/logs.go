@@ -179,6 +179,12 @@ func (f *Forwarder) logError(line logline.Error, err error, fields watermill.Log
 	line.Log(f.cfg.Logger, err, f.subject.fields(fields))
 }
 
+// logRepeating is like logError, for a line that can occur for every message.
+func (f *Forwarder) logRepeating(line logline.Error, err error, fields watermill.LogFields) {
+	line.Event, line.Message = f.subject.variant(line.Event, line.Message)
+	line.LogRepeating(f.cfg.Logger, err, f.subject.fields(fields))
+}
+
 // logInfo logs an info line. If f delivers inbox messages, the prefix "Outbox" becomes "Inbox".
 func (f *Forwarder) logInfo(line logline.Info, fields watermill.LogFields) {
 	line.Event, line.Message = f.subject.variant(line.Event, line.Message)

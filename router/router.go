@@ -125,6 +125,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return ErrUsed
 	}
 	defer close(r.done)
+	defer logline.Flush(r.logger)
 	if err := r.check(ctx); err != nil {
 		if _, rejected := r.policy.EndStartup(); len(rejected) > 0 {
 			return errors.Join(err, strictError(rejected))

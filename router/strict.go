@@ -45,7 +45,7 @@ func eventNames(names []string) (events []string) {
 // run after setDefaults.
 func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	c.Accepted.Logger, c.Forwarder.Logger = policy.Attach(c.Accepted.Logger), policy.Attach(c.Forwarder.Logger)
-	return policy.Attach(logger)
+	return logline.Summarizing(policy.Attach(logger))
 }
 
 func validateAcceptWarnings(p *pipeline.Problems, field string, names []string) {

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 )
@@ -26,7 +27,7 @@ import (
 // handlers added directly to the embedded Watermill router, wrapEmbedded and wrapLate add them.
 func (r *Router) attach() {
 	outer := perHandler(func(h *handler, next message.HandlerFunc) message.HandlerFunc {
-		return pipeline.Wrap(h.reportSwallowed(next), h.stages.Outer())
+		return markLogged(pipeline.Wrap(h.reportSwallowed(next), h.stages.Outer()))
 	})
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		r.assembled.Add(1) // Watermill applies the first middleware last
@@ -40,6 +41,21 @@ func (r *Router) attach() {
 	})
 	r.AddSubscriberDecorators(r.guard)
 	r.AddPublisherDecorators(r.deferClose)
+}
+
+// markLogged keeps Watermill from logging a failed delivery a second time.
+func markLogged(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		produced, err := next(msg)
+		if err == nil {
+			return produced, nil
+		}
+		if d := delivery.In(ctx); d != nil && d.FailureLogged.Load() {
+			err = logline.Logged{Err: err}
+		}
+		return produced, err
+	}
 }
 
 // perHandler returns a middleware that calls compose at the first message of each handler, and

@@ -39,6 +39,8 @@ type Delivery struct {
 	// Shortened is set if a consumer pause or a nacked delivery has used part of the ack deadline. A handler that
 	// misses such a deadline spends no attempt.
 	Shortened atomic.Bool
+	// FailureLogged is set once a failure of the handler has been logged.
+	FailureLogged atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.

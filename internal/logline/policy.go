@@ -37,7 +37,7 @@ func (p *Policy) root() *Policy { return cmp.Or(p.parent, p) }
 
 // Attach returns a logger that writes to logger and carries p, which may be nil.
 func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
-	return policyLogger{plain(logger), p}
+	return policyLogger{plain(logger), p, repeatsOf(logger)}
 }
 
 // EndStartup stops the recording. It returns the sorted events of the risks that were logged and not
@@ -92,11 +92,12 @@ func (p *Policy) record(risk Risk, fields watermill.LogFields) {
 
 type policyLogger struct {
 	watermill.LoggerAdapter
-	policy *Policy
+	policy  *Policy
+	repeats *repeats // see Summarizing
 }
 
 func (l policyLogger) With(fields watermill.LogFields) watermill.LoggerAdapter {
-	return policyLogger{l.LoggerAdapter.With(safeFields(l.LoggerAdapter, fields)), l.policy}
+	return policyLogger{l.LoggerAdapter.With(safeFields(l.LoggerAdapter, fields)), l.policy, l.repeats}
 }
 
 // policyOf returns the policy of logger, or nil.
