@@ -58,6 +58,7 @@ type Dialect struct {
 	//   - recurring_definitions.sql: detecting changes to recurring messages
 	//   - activity.sql: message counts per minute
 	//   - heartbeat.sql: the heartbeats of routers
+	//   - expiries.sql: the backoff and the limit for stored messages whose lease has expired
 	//   - outbox_unclassified.sql: the separate count of unclassified publish errors
 	//   - attempts.sql: the errors of a message's last attempts
 	//   - purge.sql: purging from a cursor, and measuring the purge's lag

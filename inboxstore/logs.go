@@ -42,3 +42,20 @@ var (
 		Remedy:  "Remove that middleware from the route, or make it restore Request.Body. A middleware that changes the body must update Request.ContentLength.",
 	}
 )
+
+// Expired leases of stored messages.
+var (
+	// The field "seq" names the first of the messages.
+	logLeasesExpired = logline.Info{
+		Event:   "stored_leases_expired",
+		Message: "Messages back off after an expired lease",
+		Detail:  "Their deliveries did not finish, probably because a process crashed.",
+		Remedy:  "If this repeats, run watermill-inbox failures to find the message.",
+	}
+	logExpiryNotRecorded = logline.Error{
+		Event:   "expired_lease_not_recorded",
+		Message: "Expired leases could not be recorded",
+		Detail:  "The messages are delivered without a backoff.",
+		Remedy:  "Check the database.",
+	}
+)

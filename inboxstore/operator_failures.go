@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Failing describes a retrying message: it has failed deliveries and is neither processed nor dead.
@@ -98,39 +101,64 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	if filter.Consumer != "" || filter.Topic != "" || part != "" {
 		args[4] = outboxstore.FailuresSearched
 	}
+	var dead, failing, expired failureRows
 	err = s.read(ctx, func(ctx context.Context) error {
-		found = inbox.Failures{}
-		var groups fingerprint.Groups
-		for _, kind := range []struct {
-			statement string
-			dead      bool
-			more      *bool
-		}{{"dead_errors", true, &found.MoreDead}, {"failing_errors", false, &found.MoreFailing}} {
-			err := s.each(ctx, kind.statement, args, func(scan func(...any) error) error {
-				f := fingerprint.Failure{Dead: kind.dead}
-				var text *string
-				var first, last storage.Time
-				err := scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &text, &first, &last)
-				f.Error, f.First, f.Last = deref(text), first.UTC(), last.UTC()
-				switch {
-				case text == nil:
-					*kind.more = true
-				case filter.Group == "" || fingerprint.Matches(filter.Group, f.Error):
-					groups.Add(f)
-				}
-				return err
-			})
-			if err != nil {
-				return err
-			}
+		dead, failing, expired = failureRows{dead: true}, failureRows{}, failureRows{}
+		if err := s.each(ctx, "dead_errors", args, dead.scan); err != nil {
+			return err
 		}
-		found.Groups = groups.All()
-		return nil
+		if err := s.each(ctx, "failing_errors", args, failing.scan); err != nil {
+			return err
+		}
+		return optional.IgnoreUnsupported(s.optional.expiries.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			return tx.Each(ctx, "errors", args, func(rows uow.Rows) error { return expired.scan(rows.Scan) })
+		}))
 	})
 	if err != nil {
 		return found, fmt.Errorf("inboxstore: failure groups: %w", err)
 	}
-	return found, nil
+	var groups fingerprint.Groups
+	for _, f := range slices.Concat(dead.all, latestFailures(failing.all, expired.all)) {
+		if filter.Group == "" || fingerprint.Matches(filter.Group, f.Error) {
+			groups.Add(f)
+		}
+	}
+	return inbox.Failures{Groups: groups.All(), MoreDead: dead.more, MoreFailing: failing.more || expired.more}, nil
+}
+
+// failureRows collects the result of a statement like those of failures.sql.
+type failureRows struct {
+	dead bool
+	all  []fingerprint.Failure
+	more bool // the statement has reached its limit
+}
+
+func (r *failureRows) scan(scan func(...any) error) error {
+	f := fingerprint.Failure{Dead: r.dead}
+	var text *string
+	var first, last storage.Time
+	err := scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &text, &first, &last)
+	if f.Error, f.First, f.Last = deref(text), first.UTC(), last.UTC(); text == nil {
+		r.more = true
+	} else {
+		r.all = append(r.all, f)
+	}
+	return err
+}
+
+// latestFailures merges the messages with an expired lease into the failing ones, most recent first. A message
+// that is in both lists keeps its later error.
+func latestFailures(failing, expired []fingerprint.Failure) []fingerprint.Failure {
+	if len(expired) == 0 {
+		return failing
+	}
+	all, seen := slices.Concat(expired, failing), map[[2]string]bool{}
+	slices.SortStableFunc(all, func(a, b fingerprint.Failure) int { return b.Last.Compare(a.Last) })
+	return slices.DeleteFunc(all, func(f fingerprint.Failure) bool {
+		key := [2]string{f.Consumer, f.MessageID}
+		defer func() { seen[key] = true }()
+		return seen[key]
+	})
 }
 
 // inGroup returns one page of messages from list. If f.Group is set, it keeps only messages whose

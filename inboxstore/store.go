@@ -273,6 +273,8 @@ type optionalFeatures struct {
 	forget  *optional.Feature
 	grace   *optional.Feature
 	sweeper *optional.Sweeper
+
+	expiries *expiries
 }
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
@@ -287,5 +289,7 @@ func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 		forget:  optional.New(work, "inbox_forget.sql"),
 		grace:   optional.New(work, "failures.sql"),
 		sweeper: new(optional.Sweeper),
+
+		expiries: &expiries{table: optional.New(work, "expiries.sql")},
 	}
 }

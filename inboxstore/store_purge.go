@@ -85,6 +85,9 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 		if err := s.optional.sweeper.Sweep(ctx, s.optional.cancel, limit, total < int64(limit)); err != nil {
 			return total, fmt.Errorf("inboxstore: purge marks: %w", err)
 		}
+		if err := s.optional.expiries.purge(ctx, limit, total < int64(limit)); err != nil {
+			return total, fmt.Errorf("inboxstore: purge the counts of expired leases: %w", err)
+		}
 	}
 	return total, s.purgeHistory(ctx, keep, limit, total)
 }

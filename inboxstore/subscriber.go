@@ -109,7 +109,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	var running sync.WaitGroup
 	paused := pausesOf(s.store, routerPauses)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, s.backingOff(name, queue), retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
 		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
 		cfg := s.cfg.forwarder()
 		if name != consumer {
@@ -210,6 +210,9 @@ type SubscriberConfig struct {
 	HandleTimeout time.Duration
 	// MinRetry and MaxRetry set the exponential backoff after a nack. The delay starts at MinRetry
 	// and doubles up to MaxRetry, with ±20% jitter, and never exceeds MaxRetry.
+	//
+	// After an expired lease, the delay is a random time between MinRetry and a limit. That limit
+	// doubles with each expired lease, from 2 to 32 times MinRetry, and never exceeds MaxRetry.
 	//
 	// They default to 1 second and 5 minutes.
 	MinRetry, MaxRetry time.Duration

@@ -149,6 +149,9 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		Stored:   &delivery.Stored{Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1},
 	}
 	held.state, state.Stored.OnlyWaited, state.Stored.Failed = state, held.onlyWaited, held.failedBefore
+	if row.Attempt > delivery.MinExpiredLeases {
+		state.Stored.ExpiredLeases = func(limit int) int { return held.expiredLeases(row.Attempt, limit) }
+	}
 	d.source.hold(held)
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy

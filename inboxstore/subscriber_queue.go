@@ -275,14 +275,15 @@ func (s *Store) openRetries(consumer, topic string) retryQueue {
 
 // Claim leases due messages of the subscription's topic.
 func (q sqlRetries) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
+	ctx, opts := storage.TakeOptions(ctx)
 	err = storage.RetryEscaped(func(text textFunc) (err error) {
-		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.Options{Topic: text(q.topic)}), request)
+		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.Options{Topic: text(q.topic), Expired: opts.Expired}), request)
 		return err
 	})
 	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
 	// Store.write escapes all text of a row when any field needs it. Look for that spelling too.
 	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
-		return q.escaped.Claim(storage.WithOptions(ctx, storage.Options{Topic: escaped}), request)
+		return q.escaped.Claim(storage.WithOptions(ctx, storage.Options{Topic: escaped, Expired: opts.Expired}), request)
 	}
 	return claimed, err
 }

@@ -42,7 +42,7 @@ type failureKind int
 const (
 	failedRun  failureKind = iota // the stages have returned the cause
 	invalid                       // the message is known to have no valid ID
-	crashed                       // the last attempt was counted in advance, and never finished
+	crashed                       // too many deliveries have never finished
 	swallowed                     // a middleware has acked a stored message whose handler had failed
 	dropped                       // a middleware has acked a message that it passed on earlier; see errDropped
 	reused                        // another payload has taken the message's ID

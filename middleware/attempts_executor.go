@@ -180,6 +180,16 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		_, err = e.settle(e.record, e.failure(invalid, cause, false))
 		return false, false, err
 	}
+	if n := e.expiredLeases(); n > 0 {
+		if err := e.seam.reload(countTimeout); err != nil {
+			return false, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		}
+		f := e.failure(crashed, delivery.ExpiredLeasesError(n), false)
+		f.attempts = n
+		e.record.Delivery.Report(delivery.Failed, f.cause)
+		_, err = e.settle(e.names.Failed(e.ctx), f)
+		return false, false, err
+	}
 	begun := e.writer.countBeforeStart()
 	e.number.start(begun)
 	if begun > e.policy.MaxAttempts && begun > 0 {
@@ -196,6 +206,15 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		// twice.
 	}
 	return begun > 0, true, nil
+}
+
+// expiredLeases returns how many leases of a stored message have expired, or 0 if it can have another delivery.
+func (e *executor) expiredLeases() int {
+	stored := e.record.Delivery.Stored
+	if stored == nil || stored.ExpiredLeases == nil || e.policy.MaxAttempts < 0 {
+		return 0
+	}
+	return stored.ExpiredLeases(max(e.policy.MaxAttempts, delivery.MinExpiredLeases))
 }
 
 // failure returns the facts that are known before any query.

@@ -79,7 +79,7 @@ var (
 	logDeadAfterCrashes = logline.Error{
 		Event:   "message_dead_after_crashes",
 		Message: "Message has ended the process too often and is kept as a dead inbox row",
-		Detail:  "The message has exhausted its attempts, and its last delivery never finished, probably because the process crashed. It is stored as a dead letter.",
+		Detail:  "The message has exhausted its attempts or reached the limit of expired leases. Its last delivery never finished, probably because the process crashed. It is stored as a dead letter.",
 		Remedy:  "Find and fix the cause of the crash, then replay the message.",
 	}
 	logDeadInvalid = logline.Error{

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -75,6 +76,7 @@ type Claimed struct {
 
 	storedBytes  int64 // the size that the store counted against MaxBytes
 	unclassified int   // how many of the Rejections count as unclassified errors
+	leaseExpired bool  // the claim has taken over an expired lease; only an inbox queue reports it
 }
 
 // Claim leases the oldest due rows in a separate, short transaction. It returns them ordered by due
@@ -116,6 +118,11 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 		// The rows are leased. If the error persists, the next claim reports it.
 	}
 	sortClaimed(c.rows)
+	for i := range c.rows {
+		if c.rows[i].leaseExpired && opts.Expired != nil {
+			opts.Expired(c.rows[i].Lease.Seq)
+		}
+	}
 	s.readUnclassified(ctx, c.rows)
 	return c.rows, nil
 }
@@ -132,6 +139,7 @@ type claimedRow struct {
 	occurred, due                storage.Time
 	attempt, rejections          *int
 	until                        *int64
+	expired                      sql.NullBool
 }
 
 func (r *claimedRow) dest() []any {
@@ -146,7 +154,7 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 	}
 	c := Claimed{
 		Lease: Lease{Seq: plain.seq, Receipt: receipt}, Attempt: *r.attempt, Rejections: *r.rejections,
-		Until: time.UnixMicro(*r.until).UTC(), storedBytes: int64(len(plain.payload) + len(plain.metadata)),
+		Until: time.UnixMicro(*r.until).UTC(), storedBytes: int64(len(plain.payload) + len(plain.metadata)), leaseExpired: r.expired.Bool,
 	}
 	c.Envelope, c.Fault = plain.envelope()
 	return c
@@ -318,6 +326,9 @@ func (c *claim) lease(ctx context.Context, statement string, pos cursor.Position
 		claimed, stopped = nil, ""
 		var row claimedRow
 		dest := row.dest()
+		if s.queue != nil && strings.Contains(s.sql[statement], "AS lease_expired") { // custom dialects can lack the column
+			dest = append(dest, &row.expired)
+		}
 		if s.claimStatement() == "claim_marked" {
 			dest = append(dest, &last)
 		}

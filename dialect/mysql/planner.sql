@@ -134,11 +134,11 @@ FROM {table} AS o FORCE INDEX ({table}_due)
 
 -- Steps 4 to 6 of a claim.
 -- part: claim_lease
-{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(seq, since, place, HEX(lane), bytes)) INTO @inbox_held FROM (
-    (SELECT o.seq, o.due_at AS since, 1 AS place, NULL AS lane, {bytes o} AS bytes FROM {seqs @inbox_due} {row {table}}
+{whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(seq, since, place, HEX(lane), bytes, expired)) INTO @inbox_held FROM (
+    (SELECT o.seq, o.due_at AS since, 1 AS place, NULL AS lane, {bytes o} AS bytes, 0 AS expired FROM {seqs @inbox_due} {row {table}}
      WHERE o.state = '{waiting}' AND o.due_at <= {now} {and_topic o} ORDER BY g.place LIMIT $4 {lock o} SKIP LOCKED)
     UNION ALL
-    (SELECT o.seq, g.since, g.place, o.ordering_key, {bytes o}
+    (SELECT o.seq, g.since, g.place, o.ordering_key, {bytes o}, IF(o.state = 'leased', 1, 0)
      FROM JSON_TABLE(@inbox_lanes, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', since BIGINT PATH '$[1]', place BIGINT PATH '$[2]')) AS g
      {row {table}} WHERE {free o} {and_topic o} {lock o} SKIP LOCKED)
 ) AS held;
@@ -151,9 +151,12 @@ UPDATE (SELECT w.seq, SUM(w.bytes) OVER (ORDER BY w.since, w.seq ROWS UNBOUNDED 
 SET o.state = 'leased', o.attempt = o.attempt + 1, o.lease_owner = $1, o.receipt = $2, o.lease_until = {now} + $3
 WHERE g.bytes_before < $10;
 SELECT s.stop, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
-       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until
+       o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.attempt, o.rejections, o.lease_until{and_expired}
 FROM (SELECT @inbox_stop AS stop) AS s LEFT JOIN (
-    JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]')) AS g {row {table}} AND o.receipt = $2) ON true;
+    JSON_TABLE(@inbox_held, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', expired TINYINT PATH '$[5]')) AS g {row {table}} AND o.receipt = $2) ON true;
+
+-- Further result columns of a claim. stored.sql overrides this part.
+-- part: and_expired
 
 -- The earliest due time of the unclaimed rows. Only the first $1 rows with an ordering key count.
 -- part: earliest

@@ -178,6 +178,9 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 --   $10  byte limit
 --   $11  queue name
 --   $12  topic, or '' for any
+--
+-- The optional column lease_expired follows the row's other columns. It is true if the claim has taken
+-- over an expired lease. The library expects it if the statement contains "AS lease_expired".
 -- name: claim_bounded
 {claim};
 
@@ -185,6 +188,10 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 -- leases. The first column is '+' if it reached the limit $7, and NULL otherwise.
 -- name: claim_due_keys
 {claim_due_keys};
+
+-- Overrides the part in planner.sql.
+-- part: and_expired
+, g.expired AS lease_expired
 
 -- Overrides the part in planner.sql. For a retry queue, it includes the rows of the main queue, because
 -- a duplicate may block them; see or_duplicate.

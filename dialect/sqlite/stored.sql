@@ -148,6 +148,9 @@ AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 --   ?10  byte limit
 --   ?11  queue name
 --   ?12  topic, or '' for any
+--
+-- The optional column lease_expired follows the row's other columns. It is true if the claim has taken
+-- over an expired lease. The library expects it if the statement contains "AS lease_expired".
 -- name: claim_bounded
 WITH RECURSIVE {scan_all ?6}, {lease};
 
@@ -206,11 +209,11 @@ heads(seq, ordering_key) AS MATERIALIZED (
         UNION ALL SELECT seq, since FROM expired
         UNION ALL SELECT seq, since FROM lanes WHERE free
     ) ORDER BY since, seq LIMIT +?4
-), sized(seq, since, bytes) AS MATERIALIZED (
-    SELECT o.seq, oldest.since, length(o.payload) + length(CAST(o.metadata AS BLOB))
+), sized(seq, since, state, bytes) AS MATERIALIZED (
+    SELECT o.seq, oldest.since, o.state, length(o.payload) + length(CAST(o.metadata AS BLOB))
     FROM oldest CROSS JOIN inbox_stored AS o ON {seq o} = oldest.seq
-), picked(seq) AS MATERIALIZED (
-    SELECT seq FROM (SELECT seq, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
+), picked(seq, state) AS MATERIALIZED (
+    SELECT seq, state FROM (SELECT seq, state, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
     WHERE bytes_before < ?10
 )
 UPDATE inbox_stored AS o
@@ -219,7 +222,8 @@ SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
     due_at = CASE WHEN due_at >= '' THEN coalesce(CAST(unixepoch(due_at, 'subsec') * 1000000 AS INTEGER), 0) ELSE due_at END
 WHERE {seq o} IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
-          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until
+          payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until,
+          attempt > 1 AND seq IN (SELECT p.seq FROM picked AS p WHERE p.state = 'leased') AS lease_expired
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose

@@ -18,7 +18,7 @@ func controlTables(names dialect.Names) []probedTable {
 		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
 		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
 		{names.Outbox + "_recurring", "name"}, {names.Version + "_routers", "id"}, {names.Outbox + "_unclassified", "seq"},
-		{names.Version + "_reports", "id"}, {names.Outbox + "_errors", "seq"},
+		{names.Version + "_reports", "id"}, {names.Outbox + "_errors", "seq"}, {names.Stored + "_expiries", "seq"},
 	}
 }
 
@@ -33,6 +33,7 @@ func minorTables(names dialect.Names) map[string]minorTable {
 		names.Version + "_routers":     {6, "the console and stats cannot show whether a consumer has a live process"},
 		names.Outbox + "_unclassified": {7, "unclassified publish errors count toward the limit of 5 rejections"},
 		names.Version + "_reports":     {8, "the console and stats cannot show stopped forwarders, or deliveries that time out before their handler"},
+		names.Stored + "_expiries":     {8, "a stored message that crashes its process is redelivered indefinitely"},
 		names.Outbox + "_errors":       {8, "the console, stats and failures omit publish errors that are not rejections"},
 	}
 }

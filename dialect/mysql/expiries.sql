@@ -1,0 +1,54 @@
+-- Statements for stored messages whose lease has expired before their delivery finished. They need
+-- migration 8. Unless stated otherwise, $1 is a JSON array of sequence numbers.
+
+-- Counts an expired lease for each row.
+-- name: add
+INSERT INTO inbox_stored_expiries (seq, leases, first_expired_at, last_expired_at) SELECT g.seq, 1, {now}, {now} FROM {seqs $1}
+ON DUPLICATE KEY UPDATE leases = leases + 1, last_expired_at = {now};
+
+-- Returns the sequence number and the count of each row that has a count.
+-- name: read
+SELECT k.seq, k.leases FROM {given};
+
+-- Stores an error, ends the lease and makes the row due after "delay" microseconds. Only rows whose
+-- lease token is still current are affected. As after a nack, the failure count of an accepted message
+-- grows, but no attempt is counted.
+--
+-- Arguments: $1 JSON array of {seq, receipt, delay, error}.
+-- name: back_off
+UPDATE {leases} {row inbox_stored}
+SET o.state = 'accepted', {unleased}, o.last_error = g.error, o.due_at = {now} + g.delay,
+    o.rejections = o.rejections + IF({is_retry_queue o.consumer}, 0, 1)
+WHERE o.receipt = g.receipt;
+
+-- Like failing_errors in failures.sql, for the unfinished messages that have a count. It examines the
+-- counts of the newest rows.
+-- name: errors
+WITH looked AS (
+    SELECT seq, first_expired_at, last_expired_at FROM inbox_stored_expiries ORDER BY seq DESC LIMIT $5
+)
+SELECT 0, {owner o.consumer}, o.topic, o.message_id, o.last_error, g.first_expired_at, g.last_expired_at
+FROM looked AS g {row inbox_stored}
+WHERE o.finished_at IS NULL AND o.last_error IS NOT NULL AND g.last_expired_at <= {now} - $4
+  AND ($1 = '' OR {owner o.consumer} = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0)
+  AND NOT ({taken {owner o.consumer}, o.message_id} <=> 'p')
+UNION ALL
+SELECT 0, '', '', '', NULL, NULL, NULL FROM DUAL WHERE (SELECT COUNT(*) FROM looked) >= $5;
+
+-- Returns one page of sequence numbers in order, and whether each count is obsolete.
+--
+-- Arguments: $1 the number after which the page starts, $2 page size.
+-- name: sweep
+SELECT k.seq, {gone} FROM inbox_stored_expiries AS k WHERE k.seq > $1 ORDER BY k.seq LIMIT $2;
+
+-- Deletes those of the given counts that are obsolete.
+-- name: purge
+DELETE k FROM {given} WHERE {gone};
+
+-- Selects the counts k that are listed in $1.
+-- part: given
+{seqs $1} STRAIGHT_JOIN inbox_stored_expiries AS k FORCE INDEX (PRIMARY) ON k.seq = g.seq
+
+-- Whether the row of the count k is finished or deleted. With NOT EXISTS, the server might scan the table.
+-- part: gone
+((SELECT s.finished_at IS NULL FROM inbox_stored AS s WHERE s.seq = k.seq) IS NOT TRUE)

@@ -1,0 +1,54 @@
+-- Statements for stored messages whose lease has expired before their delivery finished. They need
+-- migration 8. Unless stated otherwise, ?1 is a JSON array of sequence numbers.
+
+-- Counts an expired lease for each row.
+-- name: add
+INSERT INTO inbox_stored_expiries (seq, leases, first_expired_at, last_expired_at) SELECT value, 1, {now}, {now} FROM json_each(?1) WHERE true
+ON CONFLICT (seq) DO UPDATE SET leases = leases + 1, last_expired_at = excluded.last_expired_at;
+
+-- Returns the sequence number and the count of each row that has a count.
+-- name: read
+SELECT k.seq, k.leases FROM inbox_stored_expiries AS k WHERE {given};
+
+-- Stores an error, ends the lease and makes the row due after "delay" microseconds. Only rows whose
+-- lease token is still current are affected. As after a nack, the failure count of an accepted message
+-- grows, but no attempt is counted.
+--
+-- Arguments: ?1 JSON array of {seq, receipt, delay, error}.
+-- name: back_off
+UPDATE inbox_stored AS o
+SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = g.value ->> 'error',
+    due_at = {now} + (g.value ->> 'delay'), rejections = o.rejections + NOT ({is_retry_queue o.consumer})
+{from_leases};
+
+-- Like failing_errors in failures.sql, for the unfinished messages that have a count. It examines the
+-- counts of the newest rows.
+-- name: errors
+WITH looked AS MATERIALIZED (
+    SELECT seq, first_expired_at, last_expired_at FROM inbox_stored_expiries ORDER BY seq DESC LIMIT ?5
+)
+SELECT 0, {owner o.consumer}, o.topic, o.message_id, o.last_error, k.first_expired_at, k.last_expired_at
+FROM looked AS k CROSS JOIN inbox_stored AS o ON {seq o} = k.seq
+WHERE +o.finished_at IS NULL AND +o.last_error IS NOT NULL AND k.last_expired_at <= {now} - ?4
+  AND (?1 = '' OR {owner o.consumer} = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id AND m.state = 'p')
+UNION ALL
+SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5;
+
+-- Returns one page of sequence numbers in order, and whether each count is obsolete.
+--
+-- Arguments: ?1 the number after which the page starts, ?2 page size.
+-- name: sweep
+SELECT k.seq, {gone} FROM inbox_stored_expiries AS k WHERE k.seq > ?1 ORDER BY k.seq LIMIT ?2;
+
+-- Deletes those of the given counts that are obsolete.
+-- name: purge
+DELETE FROM inbox_stored_expiries AS k WHERE {given} AND {gone};
+
+-- Selects the counts k that are listed in ?1.
+-- part: given
+{seq k} IN (SELECT value FROM json_each(?1))
+
+-- Whether the row of the count k is finished or deleted. With NOT EXISTS, the server might scan the table.
+-- part: gone
+((SELECT s.finished_at IS NULL FROM inbox_stored AS s WHERE s.seq = k.seq) IS NOT TRUE)
