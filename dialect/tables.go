@@ -41,6 +41,7 @@ package dialect
 //		consumer.sql: find_former, has_former
 //		database.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql), notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: failures, list_dead, list_dead_indexed, replay, replay_failures, replay_ledger (mysql), unstage
+//		expiries.sql: errors
 //		failures.sql: dead_errors, failing_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
 //		find.sql: find_holder, find_message
@@ -69,6 +70,7 @@ package dialect
 //		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres, mysql)
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, list_dead_indexed, purge_rest (sqlite3, mysql), replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
+//		expiries.sql: add (postgres), back_off, errors, purge, read (postgres), sweep
 //		failures.sql: dead_errors
 //		fence.sql: before_fence (postgres), before_fence_one (postgres), fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), start
 //		find.sql: find_former_holder, find_former_holder_indexed, find_message, find_reused, reused_queues

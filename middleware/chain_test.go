@@ -42,7 +42,7 @@ func TestA3_A4_A5_ChainHandlesOnce(t *testing.T) {
 	require.Equal(t, 2, runs)
 	b.requireEffects(t, "m")
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1, "watermill_inbox.failed": 1, "watermill_inbox.skipped": 1})
-	require.Equal(t, 1, b.log.Count("info", "A try of the handler failed", "message_uuid=m", "consumer=consumer", "topic=topic"))
+	require.Equal(t, 1, b.log.Count("debug", "A try of the handler failed", "message_uuid=m", "consumer=consumer", "topic=topic"))
 }
 
 // B6: a message that always fails is dead after 5 deliveries, of 3 tries each, and is acknowledged then.
@@ -93,7 +93,7 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 	require.Equal(t, []string{"published/of-1", "published/of-2"}, b.column(t, `SELECT topic || '/' || message_id FROM outbox_messages ORDER BY seq`))
 
 	require.False(t, run().deliver(t, "3", ""), "nothing could stage it")
-	require.True(t, b.log.Has("info", "A try of the handler failed", middleware.ErrOutputWithoutOutbox.Error(), "message_uuid=3"))
+	require.True(t, b.log.Has("debug", "A try of the handler failed", middleware.ErrOutputWithoutOutbox.Error(), "message_uuid=3"))
 	b.requireEffects(t, "1", "2")
 	require.Empty(t, published)
 

@@ -24,6 +24,10 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	// A retry queue also reads the due keys of its main queue. The groups match the query for a queue's own keys.
 	mainQueue := regexp.MustCompile(`(?s)SELECT k\.ordering_key FROM \(SELECT \$11.*?LATERAL \((.*?)\) AS k` +
 		`|\((\(SELECT ordering_key FROM [^$]*\$11[^$]*\$7\))\s+UNION ALL.*?LIMIT \$7\)\)`)
+	// Only a queue reports expired leases. On SQLite, that takes the state of each picked row.
+	expired := regexp.MustCompile(`,\s+(o\.attempt > 1 AND .*|attempt > 1 AND .*|g\.expired) AS lease_expired`)
+	picked := strings.NewReplacer("since, state, bytes", "since, bytes", "oldest.since, o.state,", "oldest.since,", "picked(seq, state)", "picked(seq)",
+		"SELECT seq, state FROM (SELECT seq, state,", "SELECT seq FROM (SELECT seq,")
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		outbox, err := d.Load("outbox.sql")
 		require.NoError(t, err)
@@ -31,6 +35,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		require.NoError(t, err)
 		stored["claim_due_keys"] = strings.ReplaceAll(mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2"), "q.name", "$11")
 		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "claim_due_keys", "release", "renew"} {
+			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
 			outbox[name], stored[name] = keysAfter.ReplaceAllString(outbox[name], "$4"), keysAfter.ReplaceAllString(stored[name], "$4")
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
 			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")

@@ -121,7 +121,7 @@ func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 
 // B6: one error a failed delivery, however many tries it had, so that errors can be counted.
 func TestB6_OneErrorLineADelivery(t *testing.T) {
-	for tries, infos := range map[int]int{1: 0, 3: 2 * 3} {
+	for tries, runs := range map[int]int{1: 0, 3: 2 * 3} {
 		b := newBench(t, func(c *router.Config) {
 			c.Retry = router.Retry{Tries: tries, MaxAttempts: 2, Interval: time.Microsecond}
 		})
@@ -133,7 +133,8 @@ func TestB6_OneErrorLineADelivery(t *testing.T) {
 		require.NoError(t, stopped())
 		line := []string{"failed; its work is rolled back", errPlanned.Error(), "consumer=h", "topic=in", "message_uuid=m"}
 		require.Equal(t, 2, b.log.Count("error", line...), b.log)
-		require.Equal(t, infos, b.log.Count("info", line...), b.log)
+		require.Equal(t, runs, b.log.Count("debug", line...), b.log)
+		require.Equal(t, 2+1, b.log.Count("error", errPlanned.Error())+b.log.Count("info", errPlanned.Error()), "a line per delivery, and one for the dead message:\n%s", b.log)
 	}
 }
 

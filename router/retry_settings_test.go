@@ -157,10 +157,10 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 	require.Eventually(t, func() bool {
 		dead, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
-		return len(dead) > 0 && b.log.Has("info", "tried again later", "message_uuid=delivered", "attempts=2")
+		return len(dead) > 0 && b.log.Has("debug", "tried again later", "message_uuid=delivered", "attempts=2")
 	}, wait, time.Millisecond)
-	assert.False(t, b.log.Has("info", "tried again later", "message_uuid=delivered", "next_try_in=0s"), b.log)
-	assert.True(t, b.log.Has("info", "tried again later", "message_uuid=accepted", "next_try_in=0s"), b.log)
+	assert.False(t, b.log.Has("debug", "tried again later", "message_uuid=delivered", "next_try_in=0s"), b.log)
+	assert.True(t, b.log.Has("debug", "tried again later", "message_uuid=accepted", "next_try_in=0s"), b.log)
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Len(t, dead, 1)

@@ -98,7 +98,7 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 			for _, msg := range sent {
 				receive(t, msg.Acked())
 			}
-			rows := b.log.Count("info", "tried again later", "next_try_at")
+			rows := b.log.Count("debug", "tried again later", "next_try_at")
 			receive(t, runs.done)
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())

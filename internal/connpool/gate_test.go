@@ -64,7 +64,12 @@ type pending struct {
 
 // begin requests a slot in a new goroutine, and returns when it has the slot or is waiting.
 func (p *fakePool) begin(t *testing.T, ctx context.Context, spare int) *pending {
-	r := &pending{Request: &Request{Context: ctx, Spare: spare, Consumer: "billing", Reporter: p}, err: make(chan error, 1)}
+	return p.request(t, &Request{Context: ctx, Spare: spare, Consumer: "billing"})
+}
+
+func (p *fakePool) request(t *testing.T, request *Request) *pending {
+	request.Reporter = p
+	r := &pending{Request: request, err: make(chan error, 1)}
 	go func() {
 		err := p.gate().Acquire(r.Request)
 		if err == nil {
@@ -171,7 +176,7 @@ func TestA24_CancellationLeaksNoSlot(t *testing.T) {
 	}
 	all.Wait()
 	require.Zero(t, exceeded.Load())
-	require.Zero(t, g.slots+len(g.open)+g.queue.Len())
+	require.Zero(t, g.shares.slots+len(g.open)+g.shares.waiting)
 	require.Nil(t, g.watch.timer)
 }
 

@@ -56,7 +56,7 @@ func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 			run(t, v.Router)
 			s.awaitOffset(t, 1, v.log)
 			s.requireOnce(t, 1)
-			require.Equal(t, topic == "undone", v.log.Has("info", "retry_scheduled"), "%s", v.log)
+			require.Equal(t, topic == "undone", v.log.Has("debug", "retry_scheduled"), "%s", v.log)
 			require.False(t, v.log.Has("error", "message_dead"), "%s", v.log)
 		})
 	}

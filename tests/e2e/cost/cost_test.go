@@ -144,8 +144,8 @@ func withoutIndexes(f *fixture) {
 	f.reverted = true
 	f.meter.count, f.meter.limits = nil, nil
 	f.grow(history, size, neighbor, subject)
-	f.run(slices.DeleteFunc(slices.Clone(operations), func(o operation) bool { // these need migrations 6 and 7
-		return o.name == "heartbeat" || o.name == "outbox: count unclassified errors"
+	f.run(slices.DeleteFunc(slices.Clone(operations), func(o operation) bool { // these need migrations 6 to 8
+		return o.name == "heartbeat" || o.name == "expired leases" || o.name == "outbox: count unclassified errors"
 	}))
 	f.grow(backlog, size, neighbor, subject)
 	f.run(besideBacklog)

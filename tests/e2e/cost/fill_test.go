@@ -137,6 +137,9 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 		if k.marked && box.name == "outbox" && !f.reverted { // the purge sweeps counts as it sweeps marks
 			f.exec("INSERT INTO outbox_messages_unclassified (seq, failures) SELECT seq, 1 " + added)
 		}
+		if k.marked && box.name == "inbox" && !f.reverted {
+			f.exec("INSERT INTO inbox_stored_expiries SELECT seq, 1, finished_at, finished_at " + added)
+		}
 		if k.marked {
 			f.exec("INSERT INTO " + box.table + "_marks (seq, canceled_at) SELECT seq, finished_at " + added)
 		}

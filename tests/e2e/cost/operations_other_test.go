@@ -42,6 +42,12 @@ var otherOperations = []operation{
 		f.statement(ctx, "heartbeat.sql lock_expired", id, 0)
 		f.statement(ctx, "heartbeat.sql delete", id)
 	}},
+	{"expired leases", func(ctx context.Context, f *fixture) {
+		for _, name := range []string{"add", "read", "purge"} {
+			f.statement(ctx, "expiries.sql "+name, "[-1, -2]")
+		}
+		f.statement(ctx, "expiries.sql back_off", fmt.Sprintf(`[{"seq": %d, "receipt": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
+	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
 		name, now := f.id(), time.Now().UnixMicro()
 		f.statement(ctx, "recurring.sql start", name, now)

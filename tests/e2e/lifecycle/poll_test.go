@@ -42,13 +42,17 @@ func (m *machine) downtime(t *rapid.T) call {
 	}
 }
 
-// checkPollWithExpiredLeases releases the rows afterward, because Find reports an expired lease as running until the next claim.
+// checkPollWithExpiredLeases leaves the leases as a crash does. During a pause it releases them, because Find reports an
+// expired lease as running until the next claim.
 func (m *machine) checkPollWithExpiredLeases() {
 	m.logf("let leases expire")
 	leases := m.claim(m.sys.db.other, m.queues())
 	awaitClockTick()
 	awaitClockTick()
 	m.must(m.checkPoll())
+	if !slices.Contains(slices.Collect(maps.Values(m.model.paused)), true) {
+		return
+	}
 	for queue, releases := range leases {
 		_, err := openQueue(m.sys.db.other, queue).Release(m.ctx, releases)
 		m.must(err)
