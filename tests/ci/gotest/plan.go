@@ -32,7 +32,7 @@ var (
 		// the test tools themselves
 		"tests/ci/gotest", "tests/services", "tests/services/run", "tests/services/servicetest",
 	}
-	releaseOnly = []string{"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/install", "tests/e2e/release"}
+	releaseOnly = []string{"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/incident", "tests/e2e/install", "tests/e2e/release"}
 	// releaseTests lists the tests that restart or reconfigure servers of their own, as the fault runner does.
 	releaseTests = map[string][]string{
 		"tests/e2e/health":   {"TestA25_ReadinessAcrossRestarts"},
@@ -53,7 +53,7 @@ var (
 	// reconnects, and tests/e2e/brokers when watermill-nats closes a subscription during a delivery.
 	noRace = []string{
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
-		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
+		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/incident", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
 		"tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/ci/gotest",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
