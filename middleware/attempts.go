@@ -44,7 +44,8 @@ type AttemptsConfig struct {
 	InboxConfig
 	// Max is the number of failed deliveries after which a message is dead. A delivery counts once,
 	// regardless of its immediate retries. If Max is negative, the number of deliveries is
-	// unlimited, but a permanent error still makes the message dead.
+	// unlimited, but a permanent error still makes the message dead. A stored message is also dead
+	// after this many expired leases, and at least 5.
 	//
 	// Defaults to 5.
 	Max int

@@ -39,7 +39,8 @@ type UnitOfWorkConfig struct {
 	// SpareConnections is how many connections of the pool handler transactions leave free, so that
 	// a handler that queries the pool directly does not deadlock it. Further messages wait for a
 	// transaction to end. At least one transaction can always run. The limit applies only if the
-	// pool has a maximum size, and counts the transactions of all handlers on that pool.
+	// pool has a maximum size, and counts the transactions of all handlers on that pool. Consumers
+	// share the transactions fairly, as described for the router's Config.SpareConnections.
 	//
 	// Defaults to a tenth of the pool, and at least 1. A negative value disables the limit, for
 	// handlers that wait for each other.

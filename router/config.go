@@ -219,9 +219,17 @@ type Config struct {
 	// can exceed the limit, one at a time. Give all routers on a pool the same value.
 	//
 	// A shared transaction, a batch and a dead hook each count as one transaction. Leased mode, joined
-	// transactions and your own calls of Do do not count. Messages wait in the order of their arrival,
-	// behind dead hooks, and the wait is not an attempt. A graceful shutdown handles waiting messages
-	// until CloseTimeout.
+	// transactions and your own calls of Do do not count. A leased handler needs a connection briefly
+	// for each step of its lease, and a joined handler needs a second one to record a failure.
+	//
+	// A free connection goes to a dead hook, or else to the waiting consumer that holds the fewest. A
+	// consumer's messages wait in the order of their arrival, and the wait is not an attempt. A graceful
+	// shutdown handles waiting messages until CloseTimeout.
+	//
+	// Once two consumers have used the pool, the last transaction within the limit is reserved for a
+	// consumer that has none. Before that, one consumer can reach the limit alone. Another consumer
+	// then borrows one spare connection, if this field is 0 and the pool has at least 20. Otherwise it
+	// waits for the first transaction to end.
 	//
 	// A message's timeout also runs during the wait. If the wait takes more than half of it and the
 	// handler may need more than the rest, the message is nacked at its deadline instead. This repeats

@@ -49,14 +49,17 @@ type Retry struct {
 	// inbox. The count survives restarts of the process and the broker. A negative value means no
 	// limit. It has no effect without an inbox.
 	//
+	// A stored message is also dead after this many expired leases, and at least 5. They are counted
+	// separately, and need migration 8.
+	//
 	// With Config.DeadLetter, a message goes to the dead-letter topic after its first failed
 	// delivery. MaxAttempts then applies only if that publication fails.
 	//
 	// Defaults to len(Pauses)+1, or to 5 if the handler has no delayed retries.
 	MaxAttempts int
-	// CountBeforeStart counts each delivery before the handler runs, so that a message that crashes
-	// the process eventually becomes dead. This costs two additional short transactions per
-	// message. By default a delivery is counted after it has failed.
+	// CountBeforeStart counts each delivery before the handler runs, so that a broker's message
+	// that crashes the process eventually becomes dead. This costs two additional short transactions
+	// per message. By default a delivery is counted after it has failed.
 	CountBeforeStart bool
 	// Permanent reports whether a handler error is permanent. The message then becomes dead without
 	// any retry, as with [middleware.Permanent]. By default only errors that are marked as
