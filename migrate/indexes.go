@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -72,6 +73,14 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 // SQLite, blocked writes fail after their busy timeout, so stop the service for a large build. On
 // Galera, you can instead run [MissingIndexes] on one node at a time with wsrep_OSU_method = RSU.
 //
+// The builds ignore the session's lock, statement and transaction timeouts, so use ctx to limit them.
+// The pool's connections keep their settings. Behind a PostgreSQL pooler, or with a driver other than
+// pgx and lib/pq, the timeouts stay in effect. A build that times out is then retried up to three
+// times, each time after the open transactions have ended.
+//
+// On PostgreSQL, a failed or canceled build leaves an invalid index, which BuildIndexes takes up to
+// 3 seconds to drop. If a long transaction uses the table, the index stays until the next call.
+//
 // Run BuildIndexes again after an interruption, or after you add a PostgreSQL partition. Running
 // services use new indexes without a restart. The commands "migrate status" and "check" print the
 // missing indexes, and a router warns at startup if it lacks those of migration 5.
@@ -82,20 +91,30 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if replaced(ctx, db, d) {
 		return nil
 	}
-	var failed error
-	fewest, backoff := math.MaxInt, time.Second
+	table, err := buildMissing(ctx, db, d)
+	if err != nil && table != "" && d.Name == dialect.Postgres.Name && dropInvalid(ctx, db, d, table) {
+		err = fmt.Errorf("%w; an invalid index on %s could not be dropped, so build the indexes again to replace it", err, table)
+	}
+	return wrap("build indexes", err)
+}
+
+// buildMissing runs the missing statements. table is the table of the last statement that it ran.
+func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, failed error) {
+	const maxTimeouts = 3
+	fewest, backoff, timeouts := math.MaxInt, time.Second, 0
 	for tries := 0; tries < 10; {
 		missing, err := missingIndexes(ctx, db, d)
 		if err != nil || len(missing) == 0 {
-			return wrap("build indexes", err)
+			return table, err
 		}
 		if len(missing) < fewest {
-			fewest, tries, backoff = len(missing), 0, time.Second
+			fewest, tries, backoff, timeouts = len(missing), 0, time.Second, 0
 		}
 		delay := time.Second
 		if !slices.ContainsFunc(missing, func(m index) bool { return m.held }) {
 			// Run one statement and check again. Another session may have started the next one, and
 			// CREATE INDEX IF NOT EXISTS builds nothing if an interrupted build left an invalid index.
+			table = missing[0].table
 			switch failed = alter(ctx, db, d, missing[0].statement); {
 			case failed == nil:
 				failed = errors.New("an index is still missing; this statement had no effect: " + missing[0].statement)
@@ -106,17 +125,26 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 				delay, backoff = backoff, min(2*backoff, 30*time.Second)
 			case d.Classify(failed) == dialect.Retryable || besides(failed):
 				tries++ // two builds that start together can deadlock, and the server aborts one
+			case errors.As(failed, new(timeoutError)) && timeouts < maxTimeouts:
+				timeouts++
+				awaitTransactions(ctx, db, table)
+				continue
+			case d.Name == dialect.MySQL.Name && ctx.Err() == nil && dialect.Connection(failed):
+				if !completes(ctx, db, d, missing[0]) {
+					return table, cmp.Or(ctx.Err(), fmt.Errorf("%w; if the connection string sets readTimeout, remove it", failed))
+				}
+				continue
 			default:
-				return wrap("build indexes", failed)
+				return table, failed
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return wrap("build indexes", ctx.Err())
+			return table, ctx.Err()
 		case <-time.After(delay):
 		}
 	}
-	return wrap("build indexes", failed)
+	return table, failed
 }
 
 // besides reports whether err means that another session changed the same index's catalog entry
@@ -206,8 +234,11 @@ func alter(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string)
 		_, err := s.ExecContext(ctx, statement)
 		return err
 	}
-	if isPostgres(d) {
-		return run(db) // writers do not queue behind a concurrent build
+	switch {
+	case d.Name == dialect.Postgres.Name:
+		return execWithoutTimeouts(ctx, db, statement) // writers do not queue behind a concurrent build
+	case isPostgres(d): // a compatible server may lack pg_settings
+		return run(db)
 	}
 	return withLockTimeout(ctx, db, d, run)
 }

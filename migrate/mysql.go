@@ -8,12 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/database"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // mysqlProvider returns goose's provider for MySQL and MariaDB, where DDL is not transactional. The
@@ -123,21 +125,35 @@ const (
 	lockWaitTimeout = 1205
 )
 
-// withMetadataLockTimeout implements withLockTimeout for MySQL and MariaDB.
+// withMetadataLockTimeout implements withLockTimeout for MySQL and MariaDB. It also disables MariaDB's
+// statement timeout, in comments that only MariaDB executes. MySQL's timeout applies only to queries.
 func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	if _, err := conn.ExecContext(ctx, `SET @watermill_inbox_lock_wait = @@lock_wait_timeout, SESSION lock_wait_timeout = 1`); err != nil {
+	if _, err := conn.ExecContext(ctx, `SET @watermill_inbox_lock_wait = @@lock_wait_timeout, SESSION lock_wait_timeout = 1
+		/*M! , @watermill_inbox_statement_time = @@max_statement_time, SESSION max_statement_time = 0 */`); err != nil {
 		return err
 	}
 	err = fn(conn)
-	ctx = context.WithoutCancel(ctx)
-	_, ended := conn.ExecContext(ctx, `COMMIT`) // if autocommit is off, a query has left a metadata lock
-	_, restored := conn.ExecContext(ctx, `SET SESSION lock_wait_timeout = @watermill_inbox_lock_wait`)
-	return cmp.Or(err, ended, restored)
+	return cmp.Or(err, restore(ctx, conn,
+		`COMMIT`, // if autocommit is off, a query has left a metadata lock
+		`SET SESSION lock_wait_timeout = @watermill_inbox_lock_wait /*M! , SESSION max_statement_time = @watermill_inbox_statement_time */`))
+}
+
+// completes waits for a build whose connection was lost, and reports whether the index then exists.
+// The server continues a build after the driver's read timeout.
+func completes(ctx context.Context, db *sql.DB, d dialect.Dialect, build index) bool {
+	for running := true; running; {
+		err := db.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.PROCESSLIST WHERE CAST(INFO AS BINARY) = CAST(? AS BINARY)`, build.statement).Scan(&running)
+		if err != nil || running && !timeutil.Sleep(ctx, time.Second) {
+			return false
+		}
+	}
+	missing, err := missingIndexes(ctx, db, d)
+	return err == nil && !slices.Contains(missing, build)
 }
 
 // ensureHistory creates goose's history table and its first row, if either is missing, while

@@ -63,7 +63,7 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 		output.Row(w, s.summary(Latest(db.Dialect)))
 		if len(s.MissingIndexes) > 0 {
 			output.Row(w, "Indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow.")
-			output.Row(w, "Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately:")
+			output.Row(w, "Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately, with timeouts disabled:")
 			for _, statement := range s.MissingIndexes {
 				output.Row(w, statement)
 			}
