@@ -27,12 +27,16 @@ func Command(app *cli.App) *cobra.Command {
 }
 
 func upCommand(app *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var skipIndexes bool
+	cmd := &cobra.Command{
 		Use: "up", Short: "Create the tables or apply missing migrations", Args: cli.NoArgs,
 		Long: `Create the tables or apply missing migrations, then build any missing indexes.
 
 It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
 schema named by --schema must already exist.
+
+An index build on a large table waits for open transactions, such as a backup. With --skip-indexes,
+the command leaves those builds to a later "migrate up". Services can run without the indexes.
 
 If the role may not create tables, the command stops before migration 3, 4, 6 or 7 with a warning, because
 services can run without the later migrations. The exit code is then 0, and the owner of the tables
@@ -60,13 +64,17 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 					app.Notef("WARNING: migration 7 was skipped, because this role may not create tables. Services run without it, but unclassified " +
 						"publish errors count toward the limit of 5 rejections. The owner of the tables must run: watermill-inbox migrate up")
 				}
-				if err := buildIndexes(ctx, app, db); err != nil {
-					return err
+				if !skipIndexes {
+					if err := buildIndexes(ctx, app, db); err != nil {
+						return err
+					}
 				}
 				return showStatus(ctx, app, db)
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&skipIndexes, "skip-indexes", false, "do not build the indexes of large or busy tables")
+	return cmd
 }
 
 // buildIndexes builds the optional indexes. A failed build is an error only if ctx is canceled:
@@ -77,7 +85,8 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 		return err
 	}
 	if len(missing) > 0 {
-		effect := "Services can start and run during the build, which waits for open transactions to finish."
+		effect := "Services can start and run during the build, which waits for open transactions, such as a backup. " +
+			"To build the indexes later, use --skip-indexes."
 		if db.Dialect.Name == dialect.SQLite.Name {
 			effect = "SQLite blocks writes during the build."
 		}
