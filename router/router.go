@@ -66,6 +66,10 @@ type Router struct {
 	// handler at a time, and decorates its publisher just before it subscribes.
 	starting atomic.Pointer[message.Publisher]
 
+	adding     sync.Mutex  // held while a handler is added, and while Watermill's router closes
+	dismissing atomic.Bool // handlers that start now get no subscription; see closeEmbedded
+	dismissed  atomic.Bool // that has happened, and RunHandlers has not reported it yet
+
 	mu              sync.Mutex
 	registered      []handlerSpec
 	handlers        map[*handler]bool    // those with an open subscription
@@ -141,7 +145,7 @@ func (r *Router) Run(ctx context.Context) error {
 	returned := make(chan struct{})
 	var closer sync.WaitGroup
 	closer.Go(func() { r.closeWhenAsked(ctx, returned) })
-	r.AddPlugin(r.countHandlers, wrapEmbedded)
+	r.AddPlugin(r.countHandlers, r.dismissUnstarted, wrapEmbedded)
 	err := r.Router.Run(ctx)
 	close(returned)
 	closer.Wait()
@@ -175,6 +179,8 @@ func (r *Router) fail(err error) {
 func (r *Router) AddHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, publishTopic string, publisher message.Publisher, handlerFunc message.HandlerFunc) *message.Handler {
 	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: publishTopic, hasPublisher: publisher != nil, publisher: publisher}
 	subscriber = r.register(spec, subscriber, handlerFunc != nil)
+	r.adding.Lock()
+	defer r.adding.Unlock()
 	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, cmp.Or[message.Publisher](publisher, noPublisher{}), withInnerStages(handlerFunc))
 }
 
@@ -184,6 +190,8 @@ var withInnerStages = innerStages(func(*handler) bool { return true })
 func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
 	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
+	r.adding.Lock()
+	defer r.adding.Unlock()
 	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
 	// Requiring that version would force a newer Prometheus client on all users.
 	return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
@@ -224,6 +232,8 @@ func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber 
 	handle := perHandler(func(h *handler, _ message.HandlerFunc) message.HandlerFunc {
 		return pipeline.Wrap(h.batchHandler(fn), h.stages.Inner())
 	})
+	r.adding.Lock()
+	defer r.adding.Unlock()
 	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, handle(nil))
 }
 
@@ -232,6 +242,9 @@ func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber 
 // [message.Handler.Stopped].
 func (r *Router) RunHandlers(ctx context.Context) error {
 	err := r.Router.RunHandlers(ctx)
+	if err == nil && r.dismissed.Swap(false) {
+		err = fmt.Errorf("router: start handlers: %w", errClosedMeanwhile)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err = errors.Join(append(r.failures, err)...)

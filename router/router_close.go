@@ -46,10 +46,46 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 	// Signal the shutdown, so that deliveries stop waiting for an unavailable database. If ctx was
 	// canceled instead of Close being called, nothing else has signaled it yet.
 	r.beginClosing()
-	if err := r.Router.Close(); err != nil {
+	if err := r.closeEmbedded(ctx); err != nil {
 		logCloseTimedOut.Log(r.logger, err, watermill.LogFields{"close_timeout": r.cfg.CloseTimeout.String()})
 	}
 }
+
+// closeEmbedded closes Watermill's router, which waits for every handler that was added, even if it
+// never started. Such handlers are therefore started first, without a subscription.
+func (r *Router) closeEmbedded(ctx context.Context) error {
+	r.adding.Lock()
+	defer r.adding.Unlock()
+	r.dismissing.Store(true)
+	_ = r.Router.RunHandlers(ctx) // if a decorator cannot be applied, Close reports its timeout
+	return r.Router.Close()
+}
+
+// dismissUnstarted is a Watermill plugin for closeEmbedded. It adds the outermost subscriber decorator,
+// so that the application's decorators cannot reject or delay the subscription.
+func (r *Router) dismissUnstarted(embedded *message.Router) error {
+	embedded.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) {
+		if !r.dismissing.Load() {
+			return s, nil
+		}
+		r.dismissed.Store(true)
+		return noSubscriber{}, nil
+	})
+	return nil
+}
+
+// noSubscriber delivers no messages.
+type noSubscriber struct{}
+
+// Subscribe ends the subscription when Watermill stops the handler. Watermill would log an error if all
+// handlers stopped before its router closes.
+func (noSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	none := make(chan *message.Message)
+	context.AfterFunc(ctx, func() { close(none) })
+	return none, nil
+}
+
+func (noSubscriber) Close() error { return nil }
 
 func (r *Router) beginClosing() {
 	r.mu.Lock()
