@@ -31,6 +31,7 @@ type call struct {
 	// call's own session cannot be identified, because poolers hide it.
 	candidates   Sessions
 	absentChecks int // consecutive lists in which no session could be running the call
+	emptyChecks  int // lists after which no candidate was left
 }
 
 // observe adds a check. held is the time since the connection's checkout.
@@ -49,6 +50,9 @@ func (c *call) observe(s snapshot, held time.Duration) {
 		c.candidates.retain(s.sessions)
 	}
 	c.absentChecks++
+	if len(c.candidates) == 0 {
+		c.emptyChecks++
+	}
 	for _, s := range c.candidates {
 		if s.Running || c.kind == Opaque && !c.besideFault {
 			c.absentChecks = 0
@@ -68,6 +72,17 @@ func (c *call) halfOpen() bool {
 		return c.besideFault
 	}
 	return c.absentChecks >= 2
+}
+
+// isEvidence reports whether the call would be half open even without besideFault. Only such a call
+// counts as a fault. Otherwise overlapping slow calls could pass one fault on indefinitely.
+func (c *call) isEvidence() bool {
+	alone := *c
+	alone.besideFault = false
+	if c.kind == Opaque {
+		alone.absentChecks = c.emptyChecks
+	}
+	return alone.halfOpen()
 }
 
 // failsReadiness also covers a call that may be waiting for the locks of a half-open transaction.

@@ -15,7 +15,8 @@
 //     unless a checkout or BEGIN has also gone unanswered.
 //
 // If the list is inconclusive, a call on a second connection must also go unanswered. This applies to
-// Galera, multi-primary Group Replication and standbys, and can apply to [Opaque] calls.
+// Galera, multi-primary Group Replication and standbys, and can apply to [Opaque] calls. A call that
+// is judged by such evidence is not evidence for other calls.
 //
 // With database/sql, a slow statement is interrupted about 30 s after the transaction's context is
 // canceled.

@@ -135,7 +135,7 @@ func (w *Watch) follow(held context.Context) {
 			blocked = true
 			m.blocked.Add(1)
 		}
-		if c.halfOpen() && !reported {
+		if c.isEvidence() && !reported {
 			reported = true
 			m.Report(c.kind)
 		}
