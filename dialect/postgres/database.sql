@@ -1,15 +1,18 @@
 -- Statements that inspect the database's configuration, for PostgreSQL.
 
--- Returns the name and schema of each of the library's tables, as resolved by the current
--- search_path.
--- name: tables
-SELECT c.relname::text, n.nspname::text
-FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
-WHERE c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_regclass('inbox_failures'),
+-- Whether c, a row of pg_class, is one of the library's tables, as resolved by the current search_path.
+-- part: own_table
+c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_regclass('inbox_failures'),
                 to_regclass('outbox_messages'), to_regclass('inbox_schema'),
                 to_regclass('inbox_schema_pauses'), to_regclass('inbox_schema_activity'), to_regclass('inbox_schema_attempts'),
                 to_regclass('inbox_stored_marks'), to_regclass('outbox_messages_marks'), to_regclass('outbox_messages_schedules'),
                 to_regclass('outbox_messages_recurring'), to_regclass('inbox_schema_routers'), to_regclass('outbox_messages_unclassified'));
+
+-- Returns the name and schema of each of the library's tables.
+-- name: tables
+SELECT c.relname::text, n.nspname::text
+FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
+WHERE {own_table};
 
 -- Checks for known configuration problems. Returns one row for each problem found that does not
 -- prevent startup but can lose or reject messages later. The columns are the check name, the cause
@@ -79,12 +82,22 @@ GROUP BY c.relname HAVING count(*) > 1;
 -- Returns one row for each setting that deserves attention but may be intentional. The columns are
 -- the check name, the cause and the remedy. `watermill-inbox check` prints these rows, and the
 -- router does not log them.
+--
+-- The access check includes partitions, the migration tool's tables and privileges on single columns.
 -- name: notices
-SELECT 'access', format('in addition to the table owner and this role, %s may read messages or write them', string_agg(DISTINCT a.name, ', ' ORDER BY a.name)),
+WITH own AS (
+    SELECT c.oid FROM pg_catalog.pg_class AS c WHERE {own_table}
+    UNION ALL
+    SELECT c.oid FROM pg_catalog.pg_class AS v
+    JOIN pg_catalog.pg_class AS c ON c.relnamespace = v.relnamespace AND c.relname IN ((v.relname || '_history')::name, (v.relname || '_lock')::name)
+    WHERE v.oid = to_regclass('inbox_schema')
+)
+SELECT 'access', format('in addition to the table owner and this role, %s may read messages or other data in the library''s tables, or write to them', string_agg(DISTINCT a.name, ', ' ORDER BY a.name)),
        format('the service''s role needs this access; to remove it from the others, omit that role and run as the table owner: REVOKE ALL ON %s FROM %s', string_agg(DISTINCT a.tab, ', ' ORDER BY a.tab), string_agg(DISTINCT a.name, ', ' ORDER BY a.name))
 FROM (SELECT format('%I.%I', n.nspname, c.relname) AS tab, CASE g.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(g.grantee)) END AS name
-      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace, aclexplode(c.relacl) AS g
-      WHERE c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_regclass('inbox_failures'), to_regclass('outbox_messages'))
+      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace,
+           LATERAL (SELECT c.relacl UNION ALL SELECT attacl FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND NOT attisdropped) AS l(acl), aclexplode(l.acl) AS g
+      WHERE c.oid = ANY (ARRAY(SELECT oid FROM own UNION SELECT p.relid FROM own, pg_partition_tree(own.oid) AS p))
         AND g.grantee <> c.relowner AND (g.grantee = 0 OR pg_get_userbyid(g.grantee) NOT IN (current_user, session_user))) AS a
 HAVING count(*) > 0
 UNION ALL

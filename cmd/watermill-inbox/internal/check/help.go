@@ -31,7 +31,7 @@ query for "durability", "access" or "index" returns an error.
     not set.
   - "search path": Several schemas in the PostgreSQL search path have the inbox or outbox table, and
     --schema is not set.
-  - "access": Other roles can read or write messages.
+  - "access": Other roles have privileges on the library's tables.
   - "index": An optional index is missing or incomplete.
   - "time-outs": A PostgreSQL statement or transaction timeout is 30 seconds or less, so it can
     abort a slow handler.
