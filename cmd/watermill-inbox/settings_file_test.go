@@ -61,6 +61,8 @@ func TestSettingsFileMayBeSavedInOtherWays(t *testing.T) {
 		"UTF-16, big end first":    wide("\ufeff"+sample, 1, 0),
 		"UTF-16 without a mark":    wide(sample, 0, 1),
 		"the same, big end first":  wide(sample, 1, 0),
+		"UTF-32":                   strings.NewReplacer("", "\x00\x00\x00").Replace(sample[strings.Index(sample, "dsn"):])[3:],
+		"escaped slashes":          replace("amqp://guest:guest@rabbit.example/", `"amqp:\/\/guest:guest@rabbit.example\/"`),
 		"Windows line ends":        replace("\n", "\r\n"),
 		"old line ends":            replace("\n", "\r"),
 		"no-break spaces":          replace(": ", ":\u00a0"),
@@ -103,36 +105,39 @@ func TestSettingsFileMayBeSavedInOtherWays(t *testing.T) {
 func TestFaultsOfASettingsFileAreNamed(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "app.yaml")
 	for text, faults := range map[string][]string{
-		"dsn: hunter.db\n# Stra\xdfe":                          {"line 2", "save the file as UTF-8"},
-		"dsn: hunter.db\n# \x83\x8f":                           {"line 2", "save the file as UTF-8"},
-		"\xff\xfed":                                            {"UTF-16"},
-		"dsn: hunter.db\nbatch: 20\ndsn: hunter2.db":           {"line 3 sets dsn, which is already set on line 1"},
-		"dsn: hunter.db\ntable:\n  inbox: hunter":              {"line 2 has nested keys", "table-inbox: "},
-		"dsn: hunter.db\nlisten: \":9464\nowner: hunter":       {"line 2 has unbalanced quotes"},
-		"dsn: hunter.db\nlisten: \":9464\nowner: \"hunter\"":   {"line 2 has unbalanced quotes"},
-		"dsn: hunter.db\nowner: *hunter":                       {"line 2", "in quotes"},
-		"dsn: hunter.db\nrouting-key: {topic}":                 {"line 2 sets routing-key", "in quotes"},
-		"dsn: [hunter]":                                        {"line 1 sets dsn to a list"},
-		"dsn: hunter.db\nhunter":                               {"line 2 is not a key-value pair", "dsn: app.db"},
-		"dsn: hunter.db\nexchnge:hunter":                       {"line 2 is not a key-value pair"},
-		"dsn: hunter.db\nDSN: hunter":                          {"line 2 sets dsn, which is already set on line 1"},
-		"postgres://hunter@db/shop":                            {"line 1 is not a key-value pair"},
-		"hunter":                                               {"line 1 is not a key-value pair", "dsn: app.db"},
-		"\"dsn\": \"hunter.db\",":                              {"line 1 ends with a comma", "braces"},
-		"batch: 20\n  \"dsn\": \"hunter.db\", # x\nowner: x":   {"line 2 ends with a comma"},
-		"dsn: “hunter.db”,":                                    {"line 1 ends with a comma"},
-		"{\"dsn\": \"hunter.db\",\n\"batch\" 20}":              {"JSON", "near line"},
-		"dsn: hunter.db\nexchnge: hunter":                      {`line 2 has the unknown setting "exchnge"`},
-		"dsn: hunter.db\nlease: 60":                            {"lease in " + file + ", line 2", "60s"},
-		"dsn: hunter.db\n\nkeep-dead: 30 days":                 {"line 3", "30d"},
-		"allow-unroutable: yes":                                {"line 1", "true or false"},
-		"batch: hunter":                                        {"line 1", "an integer"},
-		"dsn: ${DATABASE_URL}":                                 {"dsn in " + file + ", line 1", "variable WATERMILL_INBOX_DSN to"},
-		"exchange: $events\nbatch: 1x":                         {"line 2", "an integer"},
-		"batch: $BATCH":                                        {"line 1", "variable WATERMILL_INBOX_BATCH to"},
-		"dsn: hunter-${ENVIRONMENT}.db":                        {"variable WATERMILL_INBOX_DSN to"},
-		"amqp-url: amqp://hunter:${PASSWORD:-hunter}@rabbit/":  {"variable WATERMILL_INBOX_AMQP_URL to", "%24"},
-		"dsn: hunter.db\nexchange: \"${EXCHANGE}\"\nbatch: 1x": {"variable WATERMILL_INBOX_EXCHANGE to", "an integer"},
+		"dsn: hunter.db\n# Stra\xdfe":                                {"line 2", "save the file as UTF-8"},
+		"dsn: hunter.db\n# \x83\x8f":                                 {"line 2", "save the file as UTF-8"},
+		"\xff\xfed":                                                  {"UTF-16"},
+		"dsn: hunter.db\nbatch: 20\ndsn: hunter2.db":                 {"line 3 sets dsn, which is already set on line 1"},
+		"dsn: hunter.db\ntable:\n  inbox: hunter":                    {"line 2 has nested keys", "table-inbox: "},
+		"dsn: hunter.db\nlisten: \":9464\nowner: hunter":             {"line 2 has unbalanced quotes"},
+		"dsn: hunter.db\nlisten: \":9464\nowner: \"hunter\"":         {"line 2 has unbalanced quotes"},
+		"dsn: hunter.db\nowner: *hunter":                             {"line 2", "in quotes"},
+		"dsn: hunter.db\nrouting-key: {topic}":                       {"line 2 sets routing-key", "in quotes"},
+		`dsn: "C:\hunter\app.db"`:                                    {"line 1 has an invalid escape sequence", "single quotes"},
+		`dsn: "C:\Users\hunter.db"`:                                  {"line 1 has an invalid escape sequence"},
+		"{\"dsn\": \"hunter\",\n\n\"dsn\": \"\\/\",\n\"batch\": {}}": {"line 3 sets dsn, which is already set on line 1", "line 4 sets batch to a list or a map"},
+		"dsn: [hunter]":                                              {"line 1 sets dsn to a list"},
+		"dsn: hunter.db\nhunter":                                     {"line 2 is not a key-value pair", "dsn: app.db"},
+		"dsn: hunter.db\nexchnge:hunter":                             {"line 2 is not a key-value pair"},
+		"dsn: hunter.db\nDSN: hunter":                                {"line 2 sets dsn, which is already set on line 1"},
+		"postgres://hunter@db/shop":                                  {"line 1 is not a key-value pair"},
+		"hunter":                                                     {"line 1 is not a key-value pair", "dsn: app.db"},
+		"\"dsn\": \"hunter.db\",":                                    {"line 1 ends with a comma", "braces"},
+		"batch: 20\n  \"dsn\": \"hunter.db\", # x\nowner: x":         {"line 2 ends with a comma"},
+		"dsn: “hunter.db”,":                                          {"line 1 ends with a comma"},
+		"{\"dsn\": \"hunter.db\",\n\"batch\" 20}":                    {"JSON", "near line"},
+		"dsn: hunter.db\nexchnge: hunter":                            {`line 2 has the unknown setting "exchnge"`},
+		"dsn: hunter.db\nlease: 60":                                  {"lease in " + file + ", line 2", "60s"},
+		"dsn: hunter.db\n\nkeep-dead: 30 days":                       {"line 3", "30d"},
+		"allow-unroutable: yes":                                      {"line 1", "true or false"},
+		"batch: hunter":                                              {"line 1", "an integer"},
+		"dsn: ${DATABASE_URL}":                                       {"dsn in " + file + ", line 1", "variable WATERMILL_INBOX_DSN to"},
+		"exchange: $events\nbatch: 1x":                               {"line 2", "an integer"},
+		"batch: $BATCH":                                              {"line 1", "variable WATERMILL_INBOX_BATCH to"},
+		"dsn: hunter-${ENVIRONMENT}.db":                              {"variable WATERMILL_INBOX_DSN to"},
+		"amqp-url: amqp://hunter:${PASSWORD:-hunter}@rabbit/":        {"variable WATERMILL_INBOX_AMQP_URL to", "%24"},
+		"dsn: hunter.db\nexchange: \"${EXCHANGE}\"\nbatch: 1x":       {"variable WATERMILL_INBOX_EXCHANGE to", "an integer"},
 	} {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		r := environment{}.run(t, "forward", "--config", file)
@@ -141,6 +146,30 @@ func TestFaultsOfASettingsFileAreNamed(t *testing.T) {
 			require.Contains(t, r.stderr, fault, text)
 		}
 		require.NotContains(t, r.stderr, "hunter", text)
+	}
+}
+
+func TestSettingsFileAcceptsJSONEscapes(t *testing.T) {
+	want := map[string]string{"dsn": `./a\/😀é.db`, "batch": "20", "allow-unroutable": "true"}
+	const dsn = `".\/a\\\/\ud83d\uDE00\u00e9.db"`
+	const object = `{"dsn":` + dsn + `,"batch"` + "\n\t" + `:20,"owner":null,"allow-unroutable":true}`
+	for _, text := range []string{object, "\ufeff" + object, "```json\n" + object + "\n```", "dsn: " + dsn + "\nbatch: 20\nallow-unroutable: true"} {
+		file := filepath.Join(t.TempDir(), "app.json")
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		got, err := environment{}.forwardSettings(t, "--config", file)
+		require.NoError(t, err, text)
+		require.Equal(t, want, got, text)
+	}
+}
+
+func TestErrorsOfAWrongSettingsFileAreLimited(t *testing.T) {
+	for _, text := range []string{strings.Repeat("key: 1\n", 500), "{" + strings.Repeat(`"key": 1,`, 499) + `"key": 1}`} {
+		file := filepath.Join(t.TempDir(), "other.yaml")
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		r := environment{}.run(t, "forward", "--config", file)
+		require.Equal(t, exitUsage, r.code)
+		require.Equal(t, 10, strings.Count(r.stderr, "unknown setting"))
+		require.Contains(t, r.stderr, "10 of 500 errors")
 	}
 }
 

@@ -8,11 +8,14 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
 )
 
-// DecodeText decodes UTF-8 or UTF-16, with or without a byte order mark, and normalizes line
+// DecodeText decodes UTF-8, UTF-16 or UTF-32, with or without a byte order mark, and normalizes line
 // endings. It rejects legacy code pages, which cannot be identified reliably.
 func DecodeText(file []byte) (string, error) {
+	file = jsonedit.ToUTF8(file) // leaves malformed text to the checks below
 	text := string(bytes.TrimPrefix(file, []byte("\ufeff")))
 	if order := utf16Order(file); order != nil {
 		units := make([]uint16, len(file)/2)

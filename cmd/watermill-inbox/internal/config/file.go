@@ -48,23 +48,41 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 	return settings, nil
 }
 
-func parseFile(text string, known map[string]bool) (map[string]setting, error) {
-	lines := normalizeLines(strings.Split(text, "\n"), known)
+// parseMapping returns the top-level mapping of a JSON or YAML file.
+func parseMapping(lines []string) (*yaml.Node, error) {
+	text := strings.Join(lines, "\n")
+	if object := parseJSON(text); object != nil {
+		return object, nil
+	}
 	var document yaml.Node
-	if err := yaml.Unmarshal([]byte(strings.Join(lines, "\n")), &document); err != nil {
+	if err := yaml.Unmarshal([]byte(text), &document); err != nil {
 		return nil, syntaxError(lines, err)
 	}
 	if document.IsZero() || document.Content[0].Tag == "!!null" {
-		return nil, nil // only comments or whitespace
+		return &yaml.Node{Kind: yaml.MappingNode}, nil // only comments or whitespace
 	}
 	top := document.Content[0]
 	if top.Kind != yaml.MappingNode {
 		return nil, fmt.Errorf(noSettingFormat, top.Line)
 	}
+	return top, nil
+}
+
+// maxErrors limits the errors that are reported for one file, which may be the wrong file altogether.
+const maxErrors = 10
+
+func parseFile(text string, known map[string]bool) (map[string]setting, error) {
+	top, err := parseMapping(normalizeLines(strings.Split(text, "\n"), known))
+	if err != nil {
+		return nil, err
+	}
 	settings := map[string]setting{}
 	var errs []error
+	invalid := 0
 	addError := func(line int, format string, args ...any) {
-		errs = append(errs, fmt.Errorf("line %d "+format, append([]any{line}, args...)...))
+		if invalid++; invalid <= maxErrors {
+			errs = append(errs, fmt.Errorf("line %d "+format, append([]any{line}, args...)...))
+		}
 	}
 	for i := 0; i < len(top.Content); i += 2 {
 		key, value := top.Content[i], top.Content[i+1]
@@ -102,6 +120,9 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 			settings[name] = setting{value: text, line: key.Line}
 		}
 	}
+	if invalid > maxErrors {
+		errs = append(errs, fmt.Errorf("only the first %d of %d errors are shown; check that this is the settings file", maxErrors, invalid))
+	}
 	return settings, errors.Join(errs...)
 }
 
@@ -133,7 +154,9 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 		if m := settingLine.FindStringSubmatch(line); m != nil && known[settingName(m[1])] {
 			inSettings = true
 			value := m[2]
-			if !strings.HasPrefix(value, `"`) && !strings.HasPrefix(value, "'") {
+			if strings.HasPrefix(value, `"`) {
+				value = yamlEscapes(value)
+			} else if !strings.HasPrefix(value, "'") {
 				value = wideComment.ReplaceAllString(value, " #")
 			}
 			lines[i] = settingName(m[1]) + ": " + smartQuotes.ReplaceAllString(value, `"$1"$2`)
@@ -162,6 +185,8 @@ func syntaxError(lines []string, err error) error {
 		case err == nil && (node.IsZero() || node.Content[0].Kind == yaml.MappingNode):
 		case err == nil:
 			return fmt.Errorf(noSettingFormat, i+1)
+		case strings.Contains(err.Error(), "escape"), strings.Contains(err.Error(), "hexdecimal"): // the parser's spelling
+			return fmt.Errorf("line %d has an invalid escape sequence; double each backslash, or use single quotes", i+1)
 		case openQuote.MatchString(line):
 			return fmt.Errorf("line %d has unbalanced quotes", i+1)
 		default:

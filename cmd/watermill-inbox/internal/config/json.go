@@ -1,0 +1,56 @@
+package config
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// parseJSON returns the YAML node of a JSON object, or nil if text is anything else. The YAML parser
+// rejects some valid JSON, such as an escaped slash. Nested objects and arrays are left empty, because
+// no setting takes them.
+func parseJSON(text string) *yaml.Node {
+	if !strings.HasPrefix(strings.TrimSpace(text), "{") || !json.Valid([]byte(text)) {
+		return nil
+	}
+	decoder := json.NewDecoder(strings.NewReader(text))
+	_, _ = decoder.Token() // text is valid, so the decoder cannot fail
+	object := &yaml.Node{Kind: yaml.MappingNode}
+	for line, counted := 1, 0; decoder.More(); {
+		token, _ := decoder.Token()
+		name, _ := token.(string)
+		end := int(decoder.InputOffset())
+		line, counted = line+strings.Count(text[counted:end], "\n"), end
+
+		var raw json.RawMessage
+		_ = decoder.Decode(&raw)
+		value := &yaml.Node{Kind: yaml.ScalarNode, Value: string(raw)}
+		switch raw[0] {
+		case '"':
+			_ = json.Unmarshal(raw, &value.Value)
+		case 'n':
+			value.Tag = "!!null"
+		case '{', '[':
+			value.Kind = yaml.SequenceNode
+		}
+		object.Content = append(object.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name, Line: line}, value)
+	}
+	return object
+}
+
+// escape matches a surrogate pair or any other escape sequence.
+var escape = regexp.MustCompile(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
+
+// yamlEscapes rewrites the JSON escapes in a double-quoted value that the YAML parser does not know.
+func yamlEscapes(value string) string {
+	return escape.ReplaceAllStringFunc(value, func(sequence string) string {
+		var text string
+		if (sequence == `\/` || strings.Count(sequence, `\u`) == 2) && json.Unmarshal([]byte(`"`+sequence+`"`), &text) == nil {
+			return fmt.Sprintf(`\U%08X`, []rune(text)[0])
+		}
+		return sequence
+	})
+}
