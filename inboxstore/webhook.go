@@ -15,6 +15,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -167,6 +168,10 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	rewindBody(r, sent)
 	id, err := h.id(r, body)
+	if errors.Is(err, errCloudEventBatch) {
+		respond(w, http.StatusBadRequest, errCloudEventBatch.Error())
+		return
+	}
 	if err != nil {
 		respond(w, http.StatusBadRequest, "the event has no valid ID")
 		return
@@ -245,13 +250,22 @@ func respond(w http.ResponseWriter, status int, text string) {
 	_, _ = io.WriteString(w, text+"\n") // a disconnected sender will retry
 }
 
+var errCloudEventBatch = errors.New("batches of CloudEvents are not supported; send one event per request")
+
 // CloudEventID is a [WebhookConfig.ID] function for CloudEvents in binary or structured mode. It
 // combines the event's source and id attributes, because an id is unique only within its source.
+//
+// A structured event can be in UTF-8, UTF-16 or UTF-32, with or without a byte order mark. Its body
+// is stored unchanged. Batches are rejected.
 func CloudEventID(r *http.Request, body []byte) (string, error) {
 	source, id := r.Header.Get("Ce-Source"), r.Header.Get("Ce-Id")
-	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); id == "" && kind == "application/cloudevents+json" {
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	if id == "" && strings.HasPrefix(kind, "application/cloudevents-batch") {
+		return "", errCloudEventBatch
+	}
+	if id == "" && kind == "application/cloudevents+json" {
 		var event struct{ Source, ID string }
-		if err := json.Unmarshal(body, &event); err != nil {
+		if err := json.Unmarshal(jsonedit.ToUTF8(body), &event); err != nil {
 			return "", err
 		}
 		source, id = event.Source, event.ID

@@ -161,6 +161,7 @@ func bodyLength(r *http.Request) int64 {
 // isJSONDocument reports whether content is a JSON object or array. Neither the beginning nor the
 // end of such a document is itself an object or array.
 func isJSONDocument(content []byte) bool {
+	content = bytes.TrimSpace(bytes.TrimPrefix(content, []byte("\ufeff")))
 	return json.Valid(content) && (content[0] == '{' || content[0] == '[')
 }
 
