@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
@@ -63,6 +64,29 @@ func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
 			require.ErrorIs(t, b.RunHandlers(t.Context()), router.ErrUsed)
 		})
 	}
+}
+
+func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
+	b := newBench(t)
+	running, result := make(chan struct{}), make(chan error, 1)
+	b.AddConsumerHandler("first", "in", b.subscriber(), func(*message.Message) error {
+		close(running)
+		for !b.log.Has("info", "Closing router") {
+			time.Sleep(time.Millisecond)
+		}
+		late := b.AddConsumerHandler("late", "late", b.subscriber(), nothing)
+		err := b.RunHandlers(t.Context())
+		<-late.Stopped()
+		result <- err
+		return nil
+	})
+	stopped := b.start(t, t.Context())
+	b.publish(t, "in", "1")
+	receive(t, running)
+	require.NoError(t, b.Close())
+	require.ErrorIs(t, receive(t, result), router.ErrUsed)
+	require.NoError(t, stopped())
+	require.False(t, b.log.Has("error"), b.log)
 }
 
 func TestCloseWhileHandlersAreAdded(t *testing.T) {

@@ -66,7 +66,7 @@ type Router struct {
 	// handler at a time, and decorates its publisher just before it subscribes.
 	starting atomic.Pointer[message.Publisher]
 
-	adding     sync.Mutex  // held while a handler is added, and while Watermill's router closes
+	adding     sync.Mutex  // held while a handler is added, and while unstarted handlers are dismissed
 	dismissing atomic.Bool // handlers that start now get no subscription; see closeEmbedded
 	dismissed  atomic.Bool // that has happened, and RunHandlers has not reported it yet
 
@@ -179,9 +179,9 @@ func (r *Router) fail(err error) {
 func (r *Router) AddHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, publishTopic string, publisher message.Publisher, handlerFunc message.HandlerFunc) *message.Handler {
 	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: publishTopic, hasPublisher: publisher != nil, publisher: publisher}
 	subscriber = r.register(spec, subscriber, handlerFunc != nil)
-	r.adding.Lock()
-	defer r.adding.Unlock()
-	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, cmp.Or[message.Publisher](publisher, noPublisher{}), withInnerStages(handlerFunc))
+	return r.unlessClosed(func() *message.Handler {
+		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, cmp.Or[message.Publisher](publisher, noPublisher{}), withInnerStages(handlerFunc))
+	})
 }
 
 var withInnerStages = innerStages(func(*handler) bool { return true })
@@ -190,13 +190,13 @@ var withInnerStages = innerStages(func(*handler) bool { return true })
 func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
 	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
-	r.adding.Lock()
-	defer r.adding.Unlock()
 	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
 	// Requiring that version would force a newer Prometheus client on all users.
-	return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
-		_, err := inner(msg)
-		return err
+	return r.unlessClosed(func() *message.Handler {
+		return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
+			_, err := inner(msg)
+			return err
+		})
 	})
 }
 
@@ -232,16 +232,21 @@ func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber 
 	handle := perHandler(func(h *handler, _ message.HandlerFunc) message.HandlerFunc {
 		return pipeline.Wrap(h.batchHandler(fn), h.stages.Inner())
 	})
-	r.adding.Lock()
-	defer r.adding.Unlock()
-	return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, handle(nil))
+	return r.unlessClosed(func() *message.Handler {
+		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, handle(nil))
+	})
 }
 
 // RunHandlers starts handlers that were added to the running router, like Watermill's RunHandlers.
 // A handler that fails to start is not retried. It can be added again after
 // [message.Handler.Stopped].
-func (r *Router) RunHandlers(ctx context.Context) error {
-	err := r.Router.RunHandlers(ctx)
+func (r *Router) RunHandlers(ctx context.Context) (err error) {
+	r.adding.Lock()
+	closed := r.dismissing.Load()
+	r.adding.Unlock()
+	if !closed { // Watermill blocks this call while it waits for running handlers, which may include the caller
+		err = r.Router.RunHandlers(ctx)
+	}
 	if err == nil && r.dismissed.Swap(false) {
 		err = fmt.Errorf("router: start handlers: %w", errClosedMeanwhile)
 	}

@@ -55,10 +55,27 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 // never started. Such handlers are therefore started first, without a subscription.
 func (r *Router) closeEmbedded(ctx context.Context) error {
 	r.adding.Lock()
-	defer r.adding.Unlock()
 	r.dismissing.Store(true)
 	_ = r.Router.RunHandlers(ctx) // if a decorator cannot be applied, Close reports its timeout
+	r.adding.Unlock()
 	return r.Router.Close()
+}
+
+// unlessClosed calls add. During and after closeEmbedded, it returns a stopped handler instead, because
+// Watermill can block or panic if a handler is added while its router closes.
+func (r *Router) unlessClosed(add func() *message.Handler) *message.Handler {
+	r.adding.Lock()
+	defer r.adding.Unlock()
+	if !r.dismissing.Load() {
+		return add()
+	}
+	r.dismissed.Store(true)
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	spare := message.NewDefaultRouter(nil) // only a router can create a handler
+	stopped := spare.AddNoPublisherHandler("", "", noSubscriber{}, nil)
+	_ = spare.Run(ctx) // returns immediately, and cannot fail
+	return stopped
 }
 
 // dismissUnstarted is a Watermill plugin for closeEmbedded. It adds the outermost subscriber decorator,
