@@ -42,6 +42,7 @@ func TestA19_VerdictDoesNotRenewItsEvidence(t *testing.T) {
 				m := NewMonitor(answeringPool{}, Server{List: func(Query) Sessions { return test.sessions }})
 				conn := make(waitingConn)
 				w := m.Watch(t.Context(), conn)
+				defer func() { w.Stop(); close(conn) }()
 				w.SetKind(test.kind)
 				time.Sleep(time.Second)
 				m.Suspect()
@@ -50,8 +51,6 @@ func TestA19_VerdictDoesNotRenewItsEvidence(t *testing.T) {
 				require.ErrorIs(t, m.Err(), ErrUnresponsive)
 				require.True(t, w.Closed())
 				require.Equal(t, test.renews, m.faultSince(fault))
-				w.Stop()
-				close(conn)
 			})
 		})
 	}
