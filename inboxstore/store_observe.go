@@ -32,8 +32,9 @@ const maxObserved = 100
 // The gauge watermill_inbox.paused is 1 for a paused consumer and 0 for the others. Up to 100
 // paused consumers are observed in addition to those above.
 //
-// The database is queried only when metrics are collected, and at most every 5 seconds. While the
-// database is unavailable, the gauges report no values and collection is not blocked.
+// The database is queried only when metrics are collected, and at most every 5 seconds. One
+// statement counts the messages of all consumers. While the database is unavailable, the gauges
+// report no values and collection is not blocked.
 //
 // Until stop is called, Observe also saves the activity counts that the console shows, for the
 // handlers of this process. It writes them every 10 seconds if there are any. During that time,
@@ -77,8 +78,9 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 			}
 		}
 		var depths []telemetry.Depth
+		counts := countTogether(ctx, store, names)
 		for _, consumer := range names {
-			now, age, err := stored(ctx, store, consumer)
+			now, age, err := stored(ctx, counts, consumer)
 			if err != nil {
 				return nil, err
 			}
@@ -119,8 +121,9 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 	if err != nil {
 		return nil, err
 	}
+	counts := countTogether(ctx, s, consumers)
 	for _, consumer := range consumers {
-		backlog, err := s.backlogOf(ctx, consumer)
+		backlog, err := s.backlogOf(ctx, counts, consumer)
 		if err != nil {
 			return nil, fmt.Errorf("inboxstore: backlog: %w", err)
 		}
@@ -129,10 +132,10 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 	return all, nil
 }
 
-func (s *Store) backlogOf(ctx context.Context, consumer string) (byTopic []Backlog, err error) {
+func (s *Store) backlogOf(ctx context.Context, counts queueCounts, consumer string) (byTopic []Backlog, err error) {
 	rest, leased := Backlog{Consumer: consumer}, false
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
-		stats, err := s.stats(ctx, queue)
+		stats, err := counts.stats(ctx, queue)
 		if err != nil {
 			return nil, err
 		}

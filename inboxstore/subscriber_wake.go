@@ -20,7 +20,7 @@ type listener struct {
 	consumer, topic string
 	queue           retryQueue
 	logger          watermill.LoggerAdapter
-	drained         atomic.Bool // the retry queue was empty, and this process has not added to it since
+	drained         atomic.Bool // the retry queue had no row with an ordering key, and this process has not added to it since
 	warned          sync.Once
 }
 
@@ -98,17 +98,37 @@ func wakeRetries(store acceptor, consumer string) {
 
 // wakeBlocked wakes the subscribers of the retry queue after accepted messages with ordering keys
 // have finished, because retries with the same keys may have been blocked behind them. It does
-// nothing if the retry queue is known to be empty, so that ordinary traffic causes no extra
-// queries.
+// nothing if the retry queue is known to have no such retries, so that ordinary traffic causes no
+// extra queries.
 func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
 	if l.drained.Swap(true) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if stats, err := store.stats(ctx, rowformat.RetryQueue(l.consumer)); err != nil || stats.Pending+stats.Leased > 0 {
+	switch found, due, err := keyedRetries(ctx, store, l.consumer); {
+	case err != nil || due:
 		wakeRetries(store, l.consumer)
+	case found:
+		l.drained.Store(false)
 	}
+}
+
+// keyedRetries reports whether a consumer's retry queue may have rows with an ordering key, and
+// whether one of them may be due.
+func keyedRetries(ctx context.Context, store acceptor, consumer string) (found, due bool, err error) {
+	queue := rowformat.RetryQueue(consumer)
+	s, ok := store.lifecycle().(*Store)
+	if !ok || !s.has("first_keyed") {
+		stats, err := store.stats(ctx, queue)
+		found = stats.Pending+stats.Leased > 0
+		return found, found, err
+	}
+	err = s.read(ctx, func(ctx context.Context) (err error) {
+		found, err = s.row(ctx, "first_keyed", []any{queue}, &due)
+		return err
+	})
+	return found, due, err
 }
 
 // scheduled is called after Postpone has committed a delayed retry. It makes an alarm wake this

@@ -1,0 +1,50 @@
+-- Reads of the backlog in inbox_stored, for MySQL and MariaDB. postgres/backlog.sql documents the
+-- arguments and results.
+--
+-- A derived table cannot refer to the outer query, so count_queues cannot filter or aggregate the
+-- first $1 rows of a queue. It omits the queues for which that would be necessary.
+
+-- The earliest due time relies on the index order, because ORDER BY would sort all matching rows.
+-- name: count_queues_indexed
+SELECT k.n, {queue_counts (SELECT o.due_at FROM {unclaimed_rows inbox_stored_time} {in_index_order o} LIMIT 1)},
+       IF({is_retry_queue k.consumer}, 0, (SELECT COUNT(*) FROM {failed_rows} AND o.rejections > 0))
+FROM {listed_queues}
+WHERE IF({is_retry_queue k.consumer}, true, (SELECT 1 FROM {failed_rows} LIMIT $1, 1) IS NULL);
+
+-- name: count_queues
+SELECT k.n, {queue_counts (SELECT MIN(o.due_at) FROM {rows_in accepted})},
+       IF({is_retry_queue k.consumer}, 0, (SELECT COUNT(*) FROM {rows_in accepted} AND o.rejections > 0))
+FROM {listed_queues}
+WHERE (SELECT 1 FROM {rows_in accepted} LIMIT $1, 1) IS NULL;
+
+-- part: listed_queues
+JSON_TABLE($2, '$[*]' COLUMNS (n FOR ORDINALITY, consumer VARBINARY(560) PATH '$')) AS k
+
+-- The numbers of unclaimed, running and dead rows in the queue k, and the age of the due time {1}.
+-- part: queue_counts
+{count_rows {rows_in accepted}}, {count_rows {rows_in leased}},
+       {count_rows {rows_in dead} AND {taken o.consumer, o.message_id} IS NULL},
+       GREATEST(0, {now} - GREATEST({1}, 0))
+
+-- The number of rows in the FROM clause {1}, or $1 if there are more.
+-- part: count_rows
+COALESCE((SELECT $1 FROM {1} LIMIT $1, 1), (SELECT COUNT(*) FROM {1}))
+
+-- A FROM clause for the rows o of the queue k that are in the state {1}.
+-- part: rows_in
+inbox_stored AS o FORCE INDEX (inbox_stored_due) WHERE o.consumer = k.consumer AND o.state = '{1}'
+
+-- A FROM clause for the unclaimed rows o of the queue k, as a range of the index {1}; see anew.
+-- part: unclaimed_rows
+{anew 'accepted' AS state, '' AS nothing} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX ({1})
+           ON o.consumer >= CONCAT(k.consumer, a.nothing) AND o.consumer <= CONCAT(k.consumer, a.nothing) AND o.state = a.state
+
+-- part: failed_rows
+{unclaimed_rows inbox_stored_failed} AND o.last_error >= a.nothing
+
+-- No index has only the rows with an ordering key by due time, so this may read a row without a key.
+-- name: first_keyed_indexed
+SELECT due_at <= {now} FROM inbox_stored FORCE INDEX (inbox_stored_time) WHERE consumer = $1 AND state = 'accepted' ORDER BY due_at LIMIT 1;
+
+-- name: first_keyed
+SELECT true FROM inbox_stored FORCE INDEX (inbox_stored_due) WHERE consumer = $1 AND state = 'accepted' AND ordering_key >= '' LIMIT 1;
