@@ -26,9 +26,9 @@ import (
 // A message from a broker is counted only while it is in the inbox table, for example for a delayed
 // retry or a replay.
 //
-// "depth" and "oldest_age" are read from the database at most every 5 seconds. They are absent while
-// the database is unavailable. Processes that share the tables each report the whole backlog, so
-// aggregate these gauges with max, not sum.
+// "depth" and "oldest_age" are cached for 5 seconds, or up to 30 if their query is repeatedly slow.
+// They keep their values during a query, and are absent after it fails or times out (normally after a
+// minute). Each process reports the whole backlog, so aggregate these gauges with max, not sum.
 //
 // The outbox gauges include paused messages, and count all topics regardless of a topic filter.
 type Depth struct {
@@ -39,13 +39,14 @@ type Depth struct {
 }
 
 const (
-	// lookEvery is the minimum time for which a query result is cached. A slow result is cached for
-	// lookShare times the query's duration, so that the queries use at most 5% of the time.
+	// A query result is cached for lookShare times the query's duration, within these limits. The
+	// duration is the shorter of the last two, because a single slow query has usually only waited
+	// for a lock or a connection.
 	lookEvery = 5 * time.Second
+	maxCached = 30 * time.Second
 	lookShare = 20
-	// lookTimeout limits one query. patience limits how long a metrics collection waits for it.
-	lookTimeout = 10 * time.Second
-	patience    = time.Second
+	// patience limits how long a metrics collection waits for a query.
+	patience = time.Second
 )
 
 // Observe reports the result of look as the queue's "depth" and "oldest_age" gauges until stop is
@@ -99,14 +100,16 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 
 // watch caches the result of the last query for a queue's depth and age.
 type watch struct {
-	ctx  context.Context // canceled when the observation stops
-	look func(context.Context) ([]Depth, error)
+	ctx     context.Context // canceled when the observation stops
+	look    func(context.Context) ([]Depth, error)
+	timeout timeutil.Timeout
 
 	mu      sync.Mutex
 	known   []Depth
 	until   time.Time     // when the cached result expires
 	looking chan struct{} // closed when the running query ends; nil if none is running
 	failed  bool          // whether the last query failed
+	took    time.Duration // the duration of the last query
 }
 
 // depths returns the cached result, and starts a query if that result has expired. It waits up to a
@@ -128,17 +131,18 @@ func (w *watch) depths(ctx context.Context) []Depth {
 
 func (w *watch) refresh(looking chan struct{}) {
 	defer close(looking)
-	ctx, cancel := context.WithTimeout(w.ctx, lookTimeout)
-	defer cancel()
+	ctx, done := w.timeout.Start(w.ctx)
 	start := time.Now()
 	depths, err := w.look(ctx)
-	good := max(lookEvery, lookShare*time.Since(start))
+	took := time.Since(start)
+	done()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	good := min(max(lookEvery, lookShare*min(took, w.took)), maxCached)
 	if err != nil {
 		depths, good = nil, lookEvery // a stale result would hide the outage
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.known, w.failed, w.looking = depths, err != nil, nil
+	w.known, w.failed, w.looking, w.took = depths, err != nil, nil, took
 	w.until = time.Now().Add(good)
 }
 

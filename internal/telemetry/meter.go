@@ -31,7 +31,21 @@ type meter struct {
 	counters  []metric.Int64Counter
 	durations []Duration
 	known     sync.Map // value of the label → *options
+
+	limit  int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
+	adding sync.Mutex // guards values, and additions to known
+	values int
 }
+
+// maxTopics limits the topics that have separate series, because a topic's name can contain an ID.
+//
+// # Many topics
+//
+// A forwarder's first 500 topics have separate series. Later topics share the topic "(other)".
+const (
+	maxTopics   = 500
+	otherTopics = "(other)"
+)
 
 // options holds the prebuilt OpenTelemetry attribute options for one consumer or topic.
 type options struct {
@@ -97,17 +111,28 @@ func (m *meter) of(value string) *options {
 	if known, ok := m.known.Load(value); ok {
 		return known.(*options)
 	}
+	m.adding.Lock()
+	defer m.adding.Unlock()
+	if _, added := m.known.Load(value); !added && value != "" && m.limit > 0 {
+		if m.values == m.limit {
+			value = otherTopics
+		} else {
+			m.values++
+		}
+	}
+	if known, ok := m.known.Load(value); ok {
+		return known.(*options)
+	}
 	set := m.attributes()
 	if value != "" {
 		set = m.attributes(attribute.String(m.label, value))
-	}
-	known, loaded := m.known.LoadOrStore(value, &options{[]metric.AddOption{set}, []metric.RecordOption{set}})
-	if !loaded && value != "" {
 		for _, counter := range m.counters {
 			counter.Add(context.Background(), 0, set)
 		}
 	}
-	return known.(*options)
+	created := &options{[]metric.AddOption{set}, []metric.RecordOption{set}}
+	m.known.Store(value, created)
+	return created
 }
 
 // Announce initializes the counters of a consumer or topic to 0.

@@ -60,6 +60,9 @@ const (
 // OpenTelemetry's global provider.
 func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 	m := newMeter(provider, label)
+	if queue == Outbox {
+		m.limit = maxTopics
+	}
 	// describe picks a metric's description. Both queues have the same metrics, but the outbox
 	// delivers to a broker and the inbox to a handler.
 	describe := func(outbox, stored string) string {

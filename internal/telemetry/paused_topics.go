@@ -17,7 +17,10 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	w := &watch{ctx: ctx, look: func(ctx context.Context) ([]Depth, error) {
 		names, err := list(ctx)
 		topics := map[string]int64{}
-		for _, name := range names {
+		for i, name := range names {
+			if i >= maxTopics {
+				name = otherTopics
+			}
 			topics[name] = 1
 		}
 		return []Depth{{States: topics}}, err

@@ -17,6 +17,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// lookTimeout is the timeout of a query that follows a quick one.
+const lookTimeout = time.Minute
+
 // collected gives what a collection shows, by name.
 func collected(t *testing.T, reader *sdk.ManualReader) map[string]metricdata.Aggregation {
 	var all metricdata.ResourceMetrics
@@ -86,7 +89,7 @@ func TestObserveSparesTheDatabaseAndTheCollection(t *testing.T) {
 
 		away.Store(false)
 		hangs.Store(false)
-		time.Sleep(lookTimeout + 2*lookEvery)
+		time.Sleep(2*lookTimeout + 2*lookEvery)
 		depth(t, reader)
 		synctest.Wait()
 		require.EqualValues(t, 8, depth(t, reader), "it is back")
