@@ -79,12 +79,14 @@ func (o *own) commit(ctx context.Context) error {
 		o.watch.CloseOnCancel(ctx)
 		ctx = context.WithoutCancel(ctx)
 	}
-	return o.joined.Commit(ctx)
+	return o.joined.Commit(o.pooled.lastCall(ctx))
 }
 
 // Rollback succeeds even if the handler left rows open. pgx then closes the connection, which also
 // rolls back the transaction.
-func (o *own) Rollback(ctx context.Context) error { return o.end(ctx, o.joined.Rollback, nil) }
+func (o *own) Rollback(ctx context.Context) error { return o.end(ctx, o.rollback, nil) }
+
+func (o *own) rollback(ctx context.Context) error { return o.joined.Rollback(o.pooled.lastCall(ctx)) }
 
 // end commits or rolls back by calling send, and releases the connection. It skips send in two
 // cases:

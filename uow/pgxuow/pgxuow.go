@@ -96,7 +96,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 		return nil, err
 	}
 	conn.watch.SetKind(halfopen.Listed)
-	r, err := conn.Query(ctx, query, args...)
+	r, err := conn.Query(conn.lastCall(ctx), query, args...)
 	if err != nil {
 		conn.Release()
 		return nil, conn.watch.Explain(explain(err))

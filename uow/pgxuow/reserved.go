@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -48,7 +49,8 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	begin.BeginTx(r.opts)
 	batch.Queue(query, args...)
 	defer r.pooled.watch.SetKind(r.pooled.watch.SetKind(halfopen.Listed))
-	results := r.pooled.SendBatch(ctx, batch)
+	r.pooled.batch = ctxlink.To(ctx)
+	results := r.pooled.SendBatch(r.pooled.batch, batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
 		if conn := r.pooled.Conn.Conn(); !conn.IsClosed() && conn.PgConn().TxStatus() == 'I' && ctx.Err() == nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
@@ -14,6 +15,14 @@ import (
 type watchedConn struct {
 	*pgxpool.Conn
 	watch *halfopen.Watch
+	// pgx retains the context of its last batch, and that of its last other call.
+	batch, last *ctxlink.Link
+}
+
+// lastCall returns the context for the last call before Release.
+func (c *watchedConn) lastCall(ctx context.Context) context.Context {
+	c.last = ctxlink.To(ctx)
+	return c.last
 }
 
 func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
@@ -22,13 +31,15 @@ func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
 		return nil, err
 	}
 	socket := halfopen.SocketConn{Socket: conn.Conn().PgConn().Conn()}
-	return &watchedConn{conn, b.monitor.Watch(context.Background(), socket)}, nil // pgx handles cancellations itself
+	return &watchedConn{Conn: conn, watch: b.monitor.Watch(context.Background(), socket)}, nil // pgx handles cancellations itself
 }
 
 // Release returns the connection to the pool. Further calls do nothing.
 func (c *watchedConn) Release() {
 	c.watch.Stop()
 	c.Conn.Release()
+	c.batch.Cut()
+	c.last.Cut()
 }
 
 // closesOnCancel reports whether pgx is known to react to a cancellation as a watch does, by closing conn. An

@@ -1,0 +1,137 @@
+package inbox_test
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+	"weak"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// payloadTracker is a broker that does not retain messages. It tracks payloads with weak pointers.
+type payloadTracker struct {
+	in       chan *message.Message
+	finished atomic.Int64 // messages that were published, or processed without output
+
+	mu       sync.Mutex
+	payloads []weak.Pointer[byte]
+}
+
+func (p *payloadTracker) track(payload []byte) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.payloads = append(p.payloads, weak.Make(&payload[0]))
+}
+
+func (p *payloadTracker) message(id string) *message.Message {
+	msg := message.NewMessage(id, make([]byte, 200))
+	p.track(msg.Payload)
+	return msg
+}
+
+func (p *payloadTracker) retained() int {
+	runtime.GC()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.payloads = slices.DeleteFunc(p.payloads, func(w weak.Pointer[byte]) bool { return w.Value() == nil })
+	return len(p.payloads)
+}
+
+func (p *payloadTracker) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	context.AfterFunc(ctx, func() { close(p.in) })
+	return p.in, nil
+}
+
+func (p *payloadTracker) Publish(_ string, msgs ...*message.Message) error {
+	for _, msg := range msgs {
+		p.track(msg.Payload)
+		p.finished.Add(1)
+	}
+	return nil
+}
+
+func (*payloadTracker) InOrder() bool { return false }
+func (*payloadTracker) Close() error  { return nil }
+
+func TestIdleRouterHoldsNoPayloads(t *testing.T) {
+	const messages = 30
+	for _, driver := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative, fixture.PgxStdlib} {
+		for _, c := range []struct {
+			name                        string
+			batch                       int
+			stored, fails, dies, silent bool
+		}{
+			{name: "separate transactions"},
+			{name: "shared transactions", batch: 20},
+			{name: "no output", silent: true},
+			{name: "no output in shared transactions", silent: true, batch: 20},
+			{name: "retries", fails: true},
+			{name: "retries after shared transactions", batch: 20, fails: true},
+			{name: "dead messages", fails: true, dies: true},
+			{name: "stored backlog", stored: true},
+			{name: "stored backlog in shared transactions", stored: true, batch: 20},
+		} {
+			t.Run(driver.Name+"/"+c.name, func(t *testing.T) {
+				t.Parallel()
+				_, dsn := fixture.OpenPostgresDSN(t)
+				pool := driver.Open(t, dsn, 4)
+				broker, store := &payloadTracker{in: make(chan *message.Message)}, inboxstore.New(pool.Work)
+				r, err := router.New(router.Config{
+					Inbox: store, Outbox: outboxstore.New(pool.Work), Publisher: broker, EnableInbox: router.On,
+					Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
+				}, nil)
+				require.NoError(t, err)
+				r.AddHandler("billing", "orders", router.Configure(broker, router.SubscriberConfig{Batch: c.batch}), "events", nil,
+					func(msg *message.Message) ([]*message.Message, error) {
+						d := delivery.In(msg.Context())
+						broker.track(msg.Payload)
+						broker.track(d.Original.Payload)
+						if err := pool.Effect(msg.Context(), "billing", msg.UUID); err != nil {
+							return nil, err
+						}
+						if c.dies || c.fails && !d.IsRetry() {
+							return nil, fixture.ErrPlanned
+						}
+						if c.silent {
+							return nil, uow.AfterCommit(msg.Context(), func() { broker.finished.Add(1) })
+						}
+						return message.Messages{broker.message("out-" + msg.UUID)}, nil
+					})
+				for i := 0; c.stored && i < messages; i++ {
+					_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: broker.message(fmt.Sprint(i))}})
+					require.NoError(t, err)
+				}
+				done := make(chan error, 1)
+				go func() { done <- r.Run(context.Background()) }()
+				testutil.AwaitRunning(t, r, done)
+				defer func() {
+					require.NoError(t, r.Close())
+					require.NoError(t, <-done)
+				}()
+				for i := 0; !c.stored && i < messages; i++ {
+					broker.in <- broker.message(fmt.Sprint(i))
+				}
+				require.Eventually(t, func() bool {
+					counts, err := store.Stored(t.Context(), "billing")
+					return err == nil && counts.Dead+broker.finished.Load() == messages
+				}, fixture.Timeout, 20*time.Millisecond)
+				require.Eventually(t, func() bool { return broker.retained() == 0 }, fixture.Timeout, 200*time.Millisecond)
+			})
+		}
+	}
+}
