@@ -38,8 +38,8 @@ func (s *Subscriber) watch(name string, queue outboxstore.Source, routerPauses *
 // Watch is called by the queue's forwarder. Until stop is called, it calls notified for a
 // notification, and wake when a poll finds that the queue may have due rows. polled is false if the
 // dialect has no shared poll.
-func (q watched) Watch(ctx context.Context, notified, wake func()) (stop func(), polled bool) {
-	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Logger: q.cfg.Logger}
+func (q watched) Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool) {
+	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Standby: standby, Logger: q.cfg.Logger}
 	stopPolling := func() {}
 	if polled = q.store.has("poll"); polled {
 		w.Poll, stopPolling = q.store.poll(ctx, q.poller, &polledQueue{q.name, wake})

@@ -2,6 +2,7 @@ package outboxstore
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -54,7 +55,9 @@ func (r *run) fetch(ctx context.Context) {
 			idle = 0
 			r.keys = distinctKeys(items)
 		}
-		r.enqueue(ctx, items)
+		if busy := r.enqueue(ctx, items); len(items) > 0 {
+			r.standby.Claimed(busy)
+		}
 		if full {
 			continue
 		}
@@ -138,19 +141,23 @@ type watchedQueue interface {
 	// Watch calls notified for each notification, and wake when the queue may have due rows for
 	// another reason, until stop is called. If polled is true, the store also polls for the queue, so
 	// an idle forwarder does not have to.
-	Watch(ctx context.Context, notified, wake func()) (stop func(), polled bool)
+	Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool)
 }
 
 // recheckAfter is the time from the last notification to one more claim. The claim that directly
 // follows a notification may resume an earlier scan, and then skips backdated or replayed rows. By
-// this time, the scan's marks have expired; see [cursor.FullEvery].
+// this time, the scan's marks have expired; see [cursor.FullEvery]. This claim also covers the
+// notifications that a forwarder on standby has skipped.
 const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watch makes the commits of other processes wake the forwarder, until stop is called.
 func (r *run) watch(ctx context.Context) (stop func()) {
 	recheck := time.AfterFunc(math.MaxInt64, r.claimNow.signal)
+	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
 	unsubscribe := r.subscribe(ctx, func() {
-		r.claimNow.signal()
+		if r.standby.Notified() {
+			r.claimNow.signal()
+		}
 		recheck.Reset(recheckAfter)
 	})
 	return func() { unsubscribe(); recheck.Stop() }
@@ -159,14 +166,14 @@ func (r *run) watch(ctx context.Context) (stop func()) {
 // subscribe calls notified for each notification about the forwarder's queue, until stop is called.
 func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
 	if queue, ok := r.f.source.(watchedQueue); ok && r.f.subject.consumer != "" {
-		stop, r.polled = queue.Watch(ctx, notified, r.claimNow.signal)
+		stop, r.polled = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
 		return stop
 	}
 	store, ok := r.f.source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
 	if !ok || store.UnitOfWork() == nil {
 		return func() {}
 	}
-	w := notify.Watcher{Queue: notify.Outbox, Wake: notified, Poll: notified, Logger: r.f.cfg.Logger}
+	w := notify.Watcher{Queue: notify.Outbox, Wake: notified, Poll: notified, Standby: r.standby, Logger: r.f.cfg.Logger}
 	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
 		w.Local = r.f.source.Wake()
 	}

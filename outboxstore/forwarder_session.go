@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
@@ -33,6 +34,7 @@ func (it *item) isQueued() bool { return !it.done && it.started.IsZero() }
 type session struct {
 	f           *Forwarder
 	peers       *peers          // nil in RunOnce and for an inbox queue
+	standby     *notify.Standby // nil in RunOnce
 	abortWrites context.Context // canceled at the shutdown deadline; nil in RunOnce
 
 	mu         sync.Mutex

@@ -14,12 +14,14 @@ import (
 )
 
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
-// the hundreds and the garbage collector scans every goroutine's stack.
-func (r *run) enqueue(ctx context.Context, items []*item) {
+// the hundreds and the garbage collector scans every goroutine's stack. It reports whether
+// rows must wait for a worker.
+func (r *run) enqueue(ctx context.Context, items []*item) (busy bool) {
 	entries := r.entries(items)
 	r.mu.Lock()
 	r.queued += len(entries)
 	r.startWorkers()
+	busy = r.queued+r.active > r.started
 	r.mu.Unlock()
 	for _, rows := range entries {
 		select {
@@ -28,6 +30,7 @@ func (r *run) enqueue(ctx context.Context, items []*item) {
 			r.releaseQueued(rows)
 		}
 	}
+	return busy
 }
 
 // worker publishes queued entries until the queue is closed. If the publisher panics, worker stops

@@ -160,11 +160,21 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 // anyQueue is the token for an empty payload.
 const anyQueue = ""
 
-// watched removes the tokens of other services' queues, whose traffic would delay ours.
+// watched removes the tokens of other services' queues, whose traffic would delay ours. It also
+// removes the reports, and passes them to their watchers in order; see [Standby].
 func (l *listener) watched(tokens []string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.DeleteFunc(tokens, func(token string) bool { return l.watchers[token] == nil })
+	return slices.DeleteFunc(tokens, func(token string) bool {
+		if queue, report, ok := strings.Cut(token, reportSeparator); ok {
+			for _, w := range l.watchers[queue] {
+				if w.Standby != nil {
+					w.Standby.receive(report)
+				}
+			}
+		}
+		return l.watchers[token] == nil
+	})
 }
 
 // wake wakes the watchers of the tokens. Without tokens, it makes all watchers poll.

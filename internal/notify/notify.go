@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -23,7 +24,8 @@ const (
 	Outbox = ""
 
 	// channel and the payload format are shared with other releases, so they must not change. A
-	// payload is a space-separated list of queue tokens. An empty payload means all queues.
+	// payload is a space-separated list of queue tokens. An empty payload means all queues. Receivers
+	// ignore unknown tokens, such as the reports of a [Standby] in earlier releases.
 	channel = "watermill_inbox"
 
 	statementTimeout = 5 * time.Second
@@ -70,6 +72,7 @@ type Config struct {
 type Notifier struct {
 	cfg         Config
 	outgoing    coalescer
+	reports     coalescer   // separate, so that a report never delays an announcement
 	unsupported atomic.Bool // the server has no NOTIFY, or this role may not use it
 
 	mu        sync.RWMutex
@@ -81,7 +84,7 @@ type Notifier struct {
 // New returns a notifier. It does not connect to the database.
 func New(cfg Config) *Notifier {
 	n := &Notifier{cfg: cfg, local: map[<-chan struct{}]int{}}
-	n.outgoing.flush = n.send
+	n.outgoing.flush, n.reports.flush = n.send, n.sendReports
 	return n
 }
 
@@ -175,14 +178,20 @@ func (n *Notifier) token(queue string) string {
 	if queue == Outbox {
 		table = n.cfg.OutboxTable
 	}
+	return hash(table + " " + queue)
+}
+
+func hash(text string) string {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(table + " " + queue)) // never fails
+	_, _ = h.Write([]byte(text)) // never fails
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 
 // send sends one notification. It is not retried, because the receivers also poll.
 func (n *Notifier) send(ctx context.Context, tokens []string) {
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	link := ctxlink.To(ctx)
+	defer link.Cut()
+	ctx, cancel := context.WithTimeout(link, statementTimeout)
 	defer cancel()
 	if err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+strings.Join(tokens, " ")+"'"); refused(err) {
 		n.unsupported.Store(true)

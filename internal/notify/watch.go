@@ -23,8 +23,10 @@ type Watcher struct {
 	Poll func()
 	// Local, if set, is a channel on which the watcher is woken for every row that its own store
 	// appends; see [Notifier.AnnounceUnlessLocal].
-	Local  <-chan struct{}
-	Logger watermill.LoggerAdapter
+	Local <-chan struct{}
+	// Standby, if set, exchanges reports with the other watchers of the queue.
+	Standby *Standby
+	Logger  watermill.LoggerAdapter
 }
 
 // listeners holds the listener of each pool that has watchers. Units of work on one pool share it,
@@ -56,6 +58,9 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 		listeners.byPool[key] = l
 	}
 	l.add(token, &w)
+	if w.Standby != nil {
+		w.Standby.join(ctx, n, token)
+	}
 	if !shared {
 		l.start(ctx)
 	}

@@ -1,0 +1,117 @@
+package notify
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// standbyAfter is the number of notifications that a watcher answers without getting a row before
+	// it goes on standby.
+	standbyAfter = 4
+	// On standby, a watcher answers one notification in a random interval between these limits.
+	minStandby, maxStandby = time.Second, 3 * time.Second
+
+	// reportEvery is the minimum time between two reports of the same kind from one watcher.
+	reportEvery = time.Second
+	// busyFor is how long no watcher is on standby after one has reported that it is busy.
+	busyFor = 10 * time.Second
+
+	// A report has the form "TOKEN/GROUP/SENDER", where SENDER is busySender or a watcher's ID.
+	reportSeparator = "/"
+	busySender      = "busy"
+)
+
+// A Standby keeps all replicas from claiming after every notification, when one of them is enough.
+//
+// A watcher that gets rows after a notification reports that to its peers. A watcher that keeps
+// getting none goes on standby, where it skips most notifications until it gets a row. There are two
+// exceptions:
+//
+//   - The sender of the latest report is never on standby, and neither is a watcher without peers.
+//     Notifications that bring no rows, as for scheduled messages, therefore delay nothing.
+//   - No watcher is on standby while one has more rows than workers.
+type Standby struct {
+	group, id string
+
+	mu     sync.Mutex
+	send   func(report string) // nil if notifications are off
+	misses int                 // notifications since the last claim with rows
+	peer   bool                // the latest report came from another watcher
+
+	busyUntil, skipUntil   time.Time
+	reported, reportedBusy time.Time
+}
+
+// NewStandby returns the state for one [Watcher]. Watchers of a queue are peers if they have the same
+// group, which must mean that they can claim the same rows.
+func NewStandby(group string) *Standby {
+	return &Standby{group: hash(group), id: fmt.Sprintf("%016x", rand.Uint64())}
+}
+
+func (s *Standby) join(ctx context.Context, n *Notifier, token string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.send = func(report string) {
+		if !n.unsupported.Load() {
+			n.reports.add(ctx, 1, token+reportSeparator+report)
+		}
+	}
+}
+
+// sendReports keeps each payload within its size limit, since a report is three times as long as a
+// token. It drops the reports if the coalescer has overflowed.
+func (n *Notifier) sendReports(ctx context.Context, reports []string) {
+	for chunk := range slices.Chunk(reports, maxTokens/3) {
+		n.send(ctx, chunk)
+	}
+}
+
+// Notified records a notification, and reports whether the watcher should claim now. If it should
+// not, it must still claim once after the last notification.
+func (s *Standby) Notified() (claim bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if s.misses++; s.misses > standbyAfter && s.peer && now.After(s.busyUntil) && now.Before(s.skipUntil) {
+		return false
+	}
+	s.skipUntil = now.Add(minStandby + rand.N(maxStandby-minStandby))
+	return true
+}
+
+// Claimed records a claim that returned rows. busy is true if some of them must wait for a worker.
+func (s *Standby) Claimed(busy bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	notified := s.misses > 0
+	if s.misses = 0; !notified || s.send == nil {
+		return
+	}
+	sender, last := s.id, &s.reported
+	if busy {
+		sender, last = busySender, &s.reportedBusy
+	}
+	if time.Since(*last) >= reportEvery {
+		*last = time.Now()
+		s.send(s.group + reportSeparator + sender)
+	}
+}
+
+// receive records a report. Every watcher, including the sender, receives them in the same order.
+func (s *Standby) receive(report string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch group, sender, _ := strings.Cut(report, reportSeparator); {
+	case group != s.group:
+	case sender == busySender:
+		s.busyUntil = time.Now().Add(busyFor)
+	default:
+		s.peer = sender != s.id
+	}
+}
