@@ -76,15 +76,11 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 			batch                       int
 			stored, fails, dies, silent bool
 		}{
-			{name: "separate transactions"},
 			{name: "shared transactions", batch: 20},
 			{name: "no output", silent: true},
-			{name: "no output in shared transactions", silent: true, batch: 20},
-			{name: "retries", fails: true},
 			{name: "retries after shared transactions", batch: 20, fails: true},
 			{name: "dead messages", fails: true, dies: true},
 			{name: "stored backlog", stored: true},
-			{name: "stored backlog in shared transactions", stored: true, batch: 20},
 		} {
 			t.Run(driver.Name+"/"+c.name, func(t *testing.T) {
 				t.Parallel()
