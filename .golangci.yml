@@ -72,6 +72,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
+            - github.com/watermill-inbox/watermill-inbox/internal/ctxlink
             - github.com/watermill-inbox/watermill-inbox/internal/notify
             - github.com/watermill-inbox/watermill-inbox/internal/timeutil
             - github.com/watermill-inbox/watermill-inbox/internal/txmark
@@ -289,6 +290,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/halfopen
             - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
+            - github.com/watermill-inbox/watermill-inbox/internal/ctxlink
             - github.com/watermill-inbox/watermill-inbox/internal/notify
             - github.com/watermill-inbox/watermill-inbox/uow$
             - github.com/watermill-inbox/watermill-inbox/internal/delivery

@@ -48,6 +48,7 @@ type Dialect struct {
 	//   - edit.sql: editing dead messages before a replay or requeue
 	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
 	//   - poll.sql: the poll that inbox subscriptions share
+	//   - backlog.sql: counting the stored messages of all consumers in one statement
 	//   - console.sql: the queries of package console
 	//   - console_marks.sql: the console's lookup of canceled and erased messages
 	//   - pause.sql: pausing consumers and outbox topics

@@ -160,9 +160,11 @@ var known = map[string]contents{
 		optional: append([]string{"claim_keyless"}, ofQueues...),
 	},
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
-	"poll.sql":   {mayLack: true, required: "poll", optional: []string{"before_poll"}},
-	"hasten.sql": {mayLack: true, required: "hasten"},
-	"state.sql":  {mayLack: true, required: "inbox_blocked outbox_blocked inbox_page inbox_rows inbox_unfinished inbox_originals"},
+	"poll.sql": {mayLack: true, required: "poll", optional: []string{"before_poll"}},
+	// Without backlog.sql, the stores run stats for each queue.
+	"backlog.sql": {mayLack: true, required: "count_queues first_keyed"},
+	"hasten.sql":  {mayLack: true, required: "hasten"},
+	"state.sql":   {mayLack: true, required: "inbox_blocked outbox_blocked inbox_page inbox_rows inbox_unfinished inbox_originals"},
 	"console.sql": {
 		mayLack: true,
 		required: "inbox_overview inbox_finished inbox_open inbox_failed inbox_handled inbox_row inbox_last " +

@@ -36,6 +36,7 @@ package dialect
 //		retry.sql: behind (mysql), postpone (mysql)
 //		stored.sql: append (postgres, mysql), append_one (postgres), ledger (sqlite3)
 //	read or changed by
+//		backlog.sql: count_queues, count_queues_indexed
 //		batch.sql: begin_batch (mysql), find_batch, find_batch_first
 //		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview, inbox_overview_indexed (mysql)
 //		consumer.sql: find_former, has_former
@@ -65,6 +66,7 @@ package dialect
 //		stored.sql: append, append_one (postgres)
 //	read or changed by
 //		attempts.sql: lock_leased
+//		backlog.sql: count_queues, count_queues_indexed, first_keyed, first_keyed_indexed
 //		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (mysql), inbox_overview, inbox_overview_indexed (mysql), inbox_previews, inbox_row
 //		console_marks.sql: available (postgres), handled_marks, inbox_marks
 //		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres, mysql)

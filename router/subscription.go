@@ -42,6 +42,7 @@ type subscription struct {
 	previous  *message.Message   // see detectConcurrency
 	inFlight  []passed           // can include settled messages
 	unsettled int                // the length of inFlight after its last compaction
+	sweep     <-chan time.Time   // not nil while inFlight has messages; see releaseSettled
 	unsent    []*message.Message // see giveBack
 	position  uint64
 	empty     transport.EmptyCounter
@@ -121,6 +122,8 @@ func (s *subscription) pump(ctx context.Context) {
 			return
 		case <-started:
 			started, stored = nil, s.stored
+		case <-s.sweep:
+			s.releaseSettled()
 		case msg, open := <-s.in:
 			if !open {
 				s.reportEnd(ctx, "the subscriber closed its message channel")
@@ -325,7 +328,22 @@ func (s *subscription) track(p passed) {
 	if len(s.inFlight) >= 2*s.unsettled+16 {
 		s.dropSettled()
 	}
-	s.inFlight = append(s.inFlight, p)
+	if s.inFlight = append(s.inFlight, p); s.sweep == nil {
+		s.sweep = time.After(sweepEvery)
+	}
+}
+
+const sweepEvery = time.Second
+
+// releaseSettled drops the settled messages, so that an idle subscription holds no payloads.
+func (s *subscription) releaseSettled() {
+	if s.previous != nil && settled(s.previous) {
+		s.previous = nil
+	}
+	s.sweep = nil
+	if s.dropSettled(); s.unsettled > 0 {
+		s.sweep = time.After(sweepEvery)
+	}
 }
 
 func (s *subscription) dropSettled() {

@@ -31,7 +31,7 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 		conn.discard()
 		_ = conn.Close()
 	}()
-	tx, err := conn.BeginTx(ctx, nil)
+	tx, err := conn.BeginTx(conn.linked(ctx), nil)
 	if err != nil {
 		return false, err
 	}

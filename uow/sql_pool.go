@@ -106,7 +106,7 @@ func (p *watchedPool) ping(ctx context.Context) error {
 	return p.use(ctx, func(conn *watchedConn) error {
 		conn.watch.SetKind(halfopen.Instant)
 		began := time.Now()
-		err := conn.PingContext(ctx)
+		err := conn.PingContext(conn.linked(ctx))
 		if err != nil && p.kind == halfopen.Opaque && time.Since(began) > halfopen.Interval/5 {
 			p.monitor.Suspect()
 		}
@@ -117,7 +117,7 @@ func (p *watchedPool) ping(ctx context.Context) error {
 func (p *watchedPool) query(ctx context.Context, query string, args []any) (result Rows, err error) {
 	err = p.start(ctx, func(conn *watchedConn) error {
 		conn.watch.SetKind(halfopen.Listed)
-		rows, err := conn.QueryContext(ctx, query, args...) //nolint:rowserrcheck // the caller reads the rows
+		rows, err := conn.QueryContext(conn.linked(ctx), query, args...) //nolint:rowserrcheck // the caller reads the rows
 		if err == nil {
 			result = releasingRows{rows, func() { _ = conn.Close() }}
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
@@ -19,6 +20,14 @@ type watchedConn struct {
 	watch   *halfopen.Watch
 	closing sync.Mutex  // held during Close, which can wait for the server
 	inTx    atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
+	link    atomic.Pointer[ctxlink.Link]
+}
+
+// linked returns a context that the driver can use until Close.
+func (c *watchedConn) linked(ctx context.Context) context.Context {
+	link := ctxlink.To(ctx)
+	c.link.Store(link)
+	return link
 }
 
 func nativeConn(conn *sql.Conn) (native any) {
@@ -73,13 +82,17 @@ func (c *watchedConn) Close() error {
 	}
 	c.closing.Lock()
 	defer c.closing.Unlock()
+	defer c.link.Load().Cut()
 	return c.Conn.Close()
 }
 
 // beginTx is a [beginFunc]. The connection is closed when the transaction ends.
 func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
 	defer c.watch.SetKind(c.watch.SetKind(halfopen.Instant))
-	tx, native, err := c.begin(&txContext{ctx, context.WithoutCancel(ctx), c}, opts)
+	ctx = c.linked(ctx)
+	own := &txContext{Context: ctx, values: context.WithoutCancel(ctx)}
+	own.conn.Store(c)
+	tx, native, err := c.begin(own, opts)
 	c.inTx.Store(err == nil)
 	return tx, native, err
 }
@@ -102,8 +115,8 @@ func (c *watchedConn) endTx(send func() error) error {
 // context then calls the stop function of AfterFunc.
 type txContext struct {
 	context.Context
-	values context.Context // hides the parent from package context, which would bypass AfterFunc
-	conn   *watchedConn
+	values context.Context             // hides the parent from package context, which would bypass AfterFunc
+	conn   atomic.Pointer[watchedConn] // nil after the transaction, because the driver retains this context
 }
 
 func (c *txContext) Value(key any) any { return c.values.Value(key) }
@@ -111,8 +124,8 @@ func (c *txContext) Value(key any) any { return c.values.Value(key) }
 func (c *txContext) AfterFunc(f func()) func() bool {
 	stop := context.AfterFunc(c.Context, f)
 	return func() bool {
-		if c.conn.inTx.Swap(false) {
-			go func() { _ = c.conn.Close() }() // Close waits for the transaction's end
+		if conn := c.conn.Swap(nil); conn != nil && conn.inTx.Swap(false) {
+			go func() { _ = conn.Close() }() // Close waits for the transaction's end
 		}
 		return stop()
 	}

@@ -60,6 +60,7 @@ var limits = map[string][]int{
 	"stored.sql claim_due_keys":        {keysPerClaim},
 	"outbox.sql stats":                 {outboxstore.StatsLimit},
 	"stored.sql stats":                 {outboxstore.StatsLimit},
+	"backlog.sql count_queues":         {outboxstore.StatsLimit},
 	"lifecycle.sql count_retrying":     {outboxstore.StatsLimit},
 	"lifecycle.sql count_by_topic":     {outboxstore.StatsLimit},
 	"failures.sql dead_errors":         {outboxstore.FailuresRead, outboxstore.FailuresSearched},

@@ -106,11 +106,12 @@ The command uses no cache. In JSON output, each line of the summary has one of t
 					return err
 				}
 			}
+			counts, err := db.Inbox.StoredByConsumer(ctx, consumers...)
+			if err != nil {
+				return err
+			}
 			for _, consumer := range consumers {
-				stored, err := db.Inbox.Stored(ctx, consumer)
-				if err != nil {
-					return err
-				}
+				stored := counts[consumer]
 				result.Inbox = append(result.Inbox, inboxStatsJSON{consumer, stored.Accepted, stored.Leased, stored.Dead, stored.Waiting})
 			}
 			return app.Print(result, func(w io.Writer) {
