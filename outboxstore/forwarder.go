@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
@@ -56,6 +57,7 @@ type Forwarder struct {
 	failing  atomic.Pointer[session] // the session that last reported an outage
 	breakers *outage.Breakers
 	paused   *pausedTopics
+	errors   *errorLog // nil for an inbox queue
 
 	refill          refill
 	optionalWorkers int // see [ForwarderConfig.chooseWorkers]
@@ -102,6 +104,7 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	f := newForwarder(source, publish, cfg, of)
 	f.each, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
+	f.errors = newErrorLog(activity.WorkOf(source), cfg.Logger)
 	f.countActivity()
 	if store, ok := source.(pauses.Source); ok {
 		f.paused.use(store)
@@ -172,6 +175,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	s.resolveSuspects()
 	s.releaseAll()
 	err = s.flush(ctx)
+	f.errors.save(ctx)
 	returned = true
 	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, failed, err, ctx.Err())
 }

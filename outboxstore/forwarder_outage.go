@@ -55,6 +55,7 @@ func (s *session) deferLane(lane []*item) bool {
 func (s *session) busy(lane []*item, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
+	s.f.errors.add(c, err)
 	if s.f.breakers.Open(c.Envelope.Topic, now) {
 		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
 	}
@@ -66,6 +67,7 @@ func (s *session) busy(lane []*item, err error, now time.Time) {
 func (s *session) partitionBusy(lane []*item, err error, started, now time.Time) {
 	c, row := lane[0].claimed, lane[0].outageRow()
 	s.f.count(s.f.metrics.Unavailable, c)
+	s.f.errors.add(c, err)
 	if now.Sub(s.partitionLogged) > time.Minute {
 		s.partitionLogged = now
 		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
@@ -78,6 +80,7 @@ func (s *session) partitionBusy(lane []*item, err error, started, now time.Time)
 func (s *session) unavailable(lane []*item, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
+	s.f.errors.add(c, err)
 	s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
 	s.f.failing.Store(s)
 	s.brokerDown(err, s.broker.Unavailable(c.Lease.Seq, err, now))
@@ -159,6 +162,7 @@ func (s *session) rejectSuspects() {
 // a rejection. Each gets a backoff delay, so that other rows are tried first.
 func (s *session) releaseSuspects() {
 	for _, suspect := range s.suspects {
+		s.f.errors.add(suspect.lane[0].claimed, suspect.err)
 		s.release(suspect.lane, s.f.cfg.outage().RetryDelay(suspect.lane[0].outageRow()))
 	}
 	s.suspects = nil

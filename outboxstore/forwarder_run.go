@@ -7,6 +7,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
@@ -24,8 +25,18 @@ import (
 // goroutine. The row that caused the panic stays leased until its lease expires, unless the panic
 // makes it dead.
 //
+// With migration 8, Run writes a heartbeat every 10 seconds, so that the console can show whether the
+// outbox has a forwarder.
+//
 // Run can be called again after it has returned. A concurrent call returns [ErrRunning].
-func (f *Forwarder) Run(ctx context.Context) error {
+func (f *Forwarder) Run(ctx context.Context) error { return f.run(ctx, true) }
+
+func init() {
+	activity.RunInRouter = func(ctx context.Context, f any) error { return f.(*Forwarder).run(ctx, false) }
+}
+
+// run implements Run. standalone is false if a router's heartbeat covers the forwarder.
+func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	if err := f.validate(); err != nil {
 		return err
 	}
@@ -35,6 +46,10 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	defer f.running.Store(false)
 	defer logline.Flush(f.cfg.Logger)
 	defer f.recordActivity()()
+	defer f.errors.start(ctx)()
+	if standalone && f.subject.consumer == "" {
+		defer activity.StartStandalone(activity.WorkOf(f.source), f.cfg.Logger)()
+	}
 	r := &run{session: newSession(ctx, f), queue: make(chan []*item, 2*f.cfg.Batch), quiet: newWake()}
 	defer r.joinPeers()()
 

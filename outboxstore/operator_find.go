@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -130,8 +131,11 @@ const (
 // The time of a retrying message's last rejection is not stored. FailureGroups uses the message's
 // due time instead, or the current time if that is earlier.
 //
-// To list, requeue or discard the messages of a group, set [Filter.Topic] to the group's Topic and
-// [Filter.Group] to its Error.
+// With migration 8, the groups include messages whose errors did not count as rejections, for
+// example because the broker is unavailable; see [inbox.FailureGroup.Uncounted].
+//
+// To list, requeue or discard the other messages of a group, set [Filter.Topic] to the group's Topic
+// and [Filter.Group] to its Error.
 func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return found, err
@@ -144,6 +148,7 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 	if filter.Topic != "" || part != "" {
 		rows = FailuresSearched
 	}
+	attempted := false // an unfinished row has been attempted
 	err = s.own(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
 		var groups fingerprint.Groups
@@ -154,6 +159,8 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 			err := scan(&f.Seq, &f.Topic, &f.MessageID, &text, &f.Dead, &since)
 			f.First, f.Last = since.UTC(), since.UTC()
 			switch {
+			case text == nil && f.Seq == 1:
+				attempted = true
 			case text == nil && f.Dead:
 				found.MoreDead = true
 			case text == nil:
@@ -167,10 +174,19 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 		found.Groups = groups.All()
 		return err
 	}, uow.ReadOnly())
+	if err == nil && s.queue == nil && (attempted || found.MoreFailing) {
+		found, err = s.optional.errors.AddTo(uow.Detach(ctx), found, rows, filter.selectsFailure)
+	}
 	if err != nil {
 		return found, fmt.Errorf("outboxstore: failure groups: %w", err)
 	}
 	return found, nil
+}
+
+// selectsFailure applies the fields of f that FailureGroups uses.
+func (f Filter) selectsFailure(failure fingerprint.Failure, now time.Time) bool {
+	return (f.Topic == "" || f.Topic == failure.Topic) && strings.Contains(failure.Error, f.Error) &&
+		(f.Group == "" || fingerprint.Matches(f.Group, failure.Error)) && (f.Age == 0 || now.Sub(failure.Last) >= f.Age)
 }
 
 // Attempts returns the errors of a message's last 10 rejections, newest first. They are kept after

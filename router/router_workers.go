@@ -169,6 +169,7 @@ func (r *Router) recordActivity() (stop func()) {
 	var consumers []string
 	stopHeartbeats := activity.Reporter{
 		Work: r.cfg.UnitOfWork, Logger: r.logger, Name: strings.Trim(r.cfg.Service+"/"+r.cfg.Name, "/"), PurgeLag: r.excessPurgeLag,
+		Forwards: len(r.forwarders) > 0,
 		Started: func(ctx context.Context) bool {
 			r.awaitStartup(ctx)
 			return !r.isClosing()
@@ -200,10 +201,10 @@ func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
 	return max(0, max(in, out)-keep.Every), errors.Join(inErr, outErr)
 }
 
-// forwarderLoop returns f.Run, unless package routertest runs the router.
+// forwarderLoop returns a worker that runs f. Package routertest runs it step by step instead.
 func forwarderLoop(ctx context.Context, f *outboxstore.Forwarder) func(context.Context) error {
 	if driver := testhook.In[testhook.Driver](ctx); driver != nil {
 		return driver.Adopt(ctx, testhook.OutboxQueue, f.RunOnce)
 	}
-	return f.Run
+	return func(ctx context.Context) error { return activity.RunInRouter(ctx, f) }
 }

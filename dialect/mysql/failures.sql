@@ -75,6 +75,9 @@ ORDER BY at DESC;
 -- rows with an ordering key. If a limit is reached, the result includes an extra row with a NULL
 -- error, which means that there may be more failures. Its dead column is true if the limit on dead
 -- rows was reached, and false for the other limits.
+--
+-- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
+-- attempted. Only such rows have the errors of outbox_errors.sql.
 -- name: refused
 WITH dead AS (
     SELECT seq, 1 AS dead FROM outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $4
@@ -90,6 +93,9 @@ WHERE (g.dead OR o.rejections > 0) AND o.last_error IS NOT NULL
 UNION ALL SELECT 0, '', '', NULL, 1, NULL FROM dead HAVING COUNT(*) = $4
 UNION ALL SELECT 0, '', '', NULL, 0, NULL FROM free HAVING COUNT(*) = $4
 UNION ALL SELECT 0, '', '', NULL, 0, NULL FROM keyed HAVING COUNT(*) = $4
+UNION ALL SELECT 1, '', '', NULL, 0, NULL FROM DUAL
+WHERE (SELECT 1 FROM (SELECT * FROM free UNION ALL SELECT * FROM keyed) AS g {row outbox_messages} WHERE o.attempt > 0 LIMIT 1) IS NOT NULL
+   OR (SELECT 1 FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE state = 'leased' AND ordering_key IS NULL LIMIT 1) IS NOT NULL
 ORDER BY at DESC, seq;
 
 -- Moves the first failure of each of a consumer's messages forward by the length of a pause that ends

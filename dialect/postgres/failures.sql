@@ -71,15 +71,18 @@ ORDER BY at DESC, 1;
 -- rows with an ordering key. If a limit is reached, the result includes an extra row with a NULL
 -- error, which means that there may be more failures. Its dead column is true if the limit on dead
 -- rows was reached, and false for the other limits.
+--
+-- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
+-- attempted. Only such rows have the errors of outbox_errors.sql.
 -- name: refused
 WITH dead AS MATERIALIZED (
-    SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since FROM outbox_messages
+    SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since, attempt FROM outbox_messages
     WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $4::int
 ), free AS MATERIALIZED (
-    SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since FROM outbox_messages
+    SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since, attempt FROM outbox_messages
     WHERE state = 'pending' AND ordering_key IS NULL ORDER BY due_at, seq LIMIT $4::int
 ), keyed AS MATERIALIZED (
-    SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since FROM outbox_messages
+    SELECT seq, topic, message_id, CASE WHEN rejections > 0 THEN last_error END AS last_error, false AS dead, due_at AS since, attempt FROM outbox_messages
     WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $4::int
 )
 SELECT o.seq, o.topic, o.message_id, o.last_error, o.dead, (extract(epoch FROM least(greatest(o.since, '0001-01-01'), now())) * 1000000)::bigint AS at
@@ -90,6 +93,10 @@ UNION ALL
 SELECT 0, '', '', NULL, true, NULL WHERE (SELECT count(*) FROM dead) >= $4::int
 UNION ALL
 SELECT 0, '', '', NULL, false, NULL WHERE greatest((SELECT count(*) FROM free), (SELECT count(*) FROM keyed)) >= $4::int
+UNION ALL
+SELECT 1, '', '', NULL, false, NULL
+WHERE EXISTS (SELECT 1 FROM free WHERE attempt > 0) OR EXISTS (SELECT 1 FROM keyed WHERE attempt > 0)
+   OR (SELECT seq FROM outbox_messages WHERE state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 1) IS NOT NULL
 ORDER BY at DESC, 1;
 
 -- Moves the first failure of each of a consumer's messages forward by the length of a pause that ends

@@ -25,9 +25,9 @@ const (
 	purgeLagPeriod = 5 * time.Minute
 )
 
-// A Reporter writes the heartbeats of one router. They omit handlers without an inbox, and a
-// standalone forwarder writes none. Without migration 6 or privileges on its table, the router
-// still runs, even with Strict, and heartbeats start once the table is available.
+// A Reporter writes the heartbeats of one router. They omit handlers without an inbox. Without
+// migration 6 or privileges on its table, the router still runs, even with Strict, and heartbeats
+// start once the table is available. The same applies to migration 8 and the reports.
 type Reporter struct {
 	Work   *uow.UnitOfWork
 	Logger watermill.LoggerAdapter
@@ -36,7 +36,12 @@ type Reporter struct {
 	Started func(context.Context) bool
 	// Consumers returns the sorted names of the running consumers. It is not called concurrently.
 	Consumers func() []string
-	PurgeLag  func(context.Context) (time.Duration, error)
+	// PurgeLag may be nil.
+	PurgeLag func(context.Context) (time.Duration, error)
+	// Forwards is true if the router runs an outbox forwarder.
+	Forwards bool
+
+	standalone bool
 }
 
 // Start writes heartbeats until stop is called. stop does not wait for a database that hangs. The last
@@ -52,7 +57,9 @@ func (r Reporter) Start() (stop func()) {
 	var running sync.WaitGroup
 	var lag atomic.Int64
 	running.Go(func() { r.run(ctx, &lag) })
-	running.Go(func() { r.measurePurgeLag(ctx, &lag) })
+	if r.PurgeLag != nil {
+		running.Go(func() { r.measurePurgeLag(ctx, &lag) })
+	}
 	return func() {
 		cancel()
 		within(stopGrace, func() error { running.Wait(); return nil })
@@ -66,21 +73,28 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	table, warned := NewRouters(r.Work), false
 	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
 	h.Host, _ = os.Hostname() // the host is only displayed
+	var saved *Report         // the stored report of h.ID
 	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n++ {
 		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
 		if consumers := r.Consumers(); h.ID == "" || !slices.Equal(consumers, h.Consumers) {
-			h.ID, h.Consumers = rand.Text(), consumers
+			h.ID, h.Consumers, saved = rand.Text(), consumers, nil
 		}
 		h.PurgeLag = time.Duration(lag.Load())
-		next, began, sent := h, time.Now(), new(atomic.Bool)
-		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.write(ctx, next, n%pruneEvery == 0, sent) })
+		next, began, done := h, time.Now(), new(progress)
+		if report := (&Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}); !report.equal(saved) {
+			next.Report = report
+		}
+		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.write(ctx, next, n%pruneEvery == 0, done) })
+		if err == nil && done.reported.Load() {
+			saved = next.Report
+		}
 		if err == nil || ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
 			wait = period
 			continue
 		}
 		// A timeout is retried immediately, because busy handlers may free a connection only briefly.
 		wait = max(0, period-time.Since(began))
-		if sent.Load() {
+		if done.sent.Load() {
 			h.ID = "" // a transaction on a half-open connection may still lock the row
 		}
 		if !warned {

@@ -98,3 +98,28 @@ func TestE11_BusyRouterStaysLive(t *testing.T) {
 		})
 	}
 }
+
+func TestE11_UnchangedReportIsWrittenOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFaulty(t)
+		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
+		require.NoError(t, migrate.BackTo(t.Context(), f.db, dialect.SQLite, 7))
+		defer StartStandalone(f.work, watermill.NopLogger{})()
+		read := func() []Heartbeat {
+			all, err := NewRouters(uow.New(f.Beginner, dialect.SQLite)).ReadWithReports(t.Context())
+			require.NoError(t, err)
+			return all
+		}
+		wait(3 * period)
+		require.Empty(t, read(), "without its report, the heartbeat would describe a router")
+
+		require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
+		wait(reportsRecheck)
+		require.Equal(t, &Report{Forwards: true, Standalone: true, Timeouts: []string{}}, read()[0].Report)
+
+		_, err := f.db.Exec(`UPDATE inbox_schema_reports SET timeouts = '["unchanged"]'`)
+		require.NoError(t, err)
+		wait(2 * pruneEvery * period)
+		require.Equal(t, []string{"unchanged"}, read()[0].Report.Timeouts)
+	})
+}

@@ -35,6 +35,7 @@ type recorder struct {
 	work      *uow.UnitOfWork
 	table     *Table
 	tallies   tallies
+	timeouts  timeouts
 	scheduled atomic.Bool
 	ticks     sync.WaitGroup
 	ctx       context.Context // canceled by the last stop

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -35,6 +36,7 @@ type Heartbeat struct {
 	Version        string // of the library
 	Consumers      []string
 	PurgeLag       time.Duration
+	Report         *Report // nil for earlier releases, and without migration 8
 
 	// Read sets these fields from the database's clock.
 	SeenAt time.Time
@@ -45,21 +47,26 @@ type Heartbeat struct {
 func (h Heartbeat) Live() bool { return h.Age < Expiry }
 
 // Routers stores the heartbeats of all routers.
-type Routers struct{ feature *optional.Feature }
-
-// NewRouters returns the table in the database of work. It does not query the database.
-func NewRouters(work *uow.UnitOfWork) *Routers { return &Routers{optional.New(work, heartbeatFile)} }
-
-// Read returns the heartbeats, newest first.
-func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
-	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, scanHeartbeat)
+type Routers struct {
+	feature, reports *optional.Feature
+	reportsMissing   atomic.Pointer[time.Time] // when the table of reports was last unavailable
 }
 
-func scanHeartbeat(rows uow.Rows) (h Heartbeat, err error) {
+// NewRouters returns the table in the database of work. It does not query the database.
+func NewRouters(work *uow.UnitOfWork) *Routers {
+	return &Routers{feature: optional.New(work, heartbeatFile), reports: optional.New(work, reportsFile)}
+}
+
+// Read returns the heartbeats, newest first, without their reports.
+func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
+	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, func(rows uow.Rows) (Heartbeat, error) { return scanHeartbeat(rows) })
+}
+
+func scanHeartbeat(rows uow.Rows, more ...any) (h Heartbeat, err error) {
 	var consumers string
 	var lag int64
 	var seen, now storage.Time
-	if err := rows.Scan(&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now); err != nil {
+	if err := rows.Scan(append([]any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now}, more...)...); err != nil {
 		return h, err
 	}
 	h.PurgeLag, h.SeenAt, h.Age = time.Duration(lag)*time.Microsecond, seen.UTC(), max(0, now.UTC().Sub(seen.UTC()))
@@ -67,36 +74,54 @@ func scanHeartbeat(rows uow.Rows) (h Heartbeat, err error) {
 	return h, err
 }
 
-// Write stores h. For a known ID, it updates only the time and the purge lag. If prune is true, the
-// same transaction deletes obsolete heartbeats.
+// Write stores h, and its report if it has one. For a known ID, it updates only the time, the purge lag
+// and the timeouts. If prune is true, the same transaction deletes obsolete heartbeats.
 func (r *Routers) Write(ctx context.Context, h Heartbeat, prune bool) error {
-	return r.write(ctx, h, prune, new(atomic.Bool))
+	return r.write(ctx, h, prune, new(progress))
 }
 
-// write is like Write, and sets sent before it sends the statement that locks the row.
-func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, sent *atomic.Bool) error {
+// progress records how far a write has got, for a caller that may abandon it.
+type progress struct {
+	sent     atomic.Bool // a statement that locks a row may have been sent
+	reported atomic.Bool // the transaction includes the report
+}
+
+func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *progress) error {
+	if h.Standalone() && r.lacksReports() {
+		return errors.ErrUnsupported
+	}
 	consumers, err := json.Marshal(append([]string{}, h.Consumers...))
 	if err != nil {
 		return err
 	}
 	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		sent.Store(true)
+		done.sent.Store(true)
+		if h.Report != nil {
+			// A router's heartbeat does not depend on its report, which the next write repeats.
+			err := r.writeReport(ctx, h)
+			if done.reported.Store(err == nil); err != nil && (h.Standalone() || errors.Is(err, uow.ErrRollbackOnly)) {
+				return err
+			}
+		}
 		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, string(consumers), h.PurgeLag.Microseconds())
 		if err != nil || !prune {
 			return err
 		}
-		return deleteObsolete(ctx, tx)
+		return r.deleteObsolete(ctx, tx)
 	}, uow.At(sql.LevelReadCommitted))
 }
 
-func deleteObsolete(ctx context.Context, tx optional.Tx) error {
+func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 	var all []Heartbeat
 	err := tx.Each(ctx, "read", []any{routersRead}, func(rows uow.Rows) error {
 		h, err := scanHeartbeat(rows)
 		all = append(all, h)
 		return err
 	})
-	if err != nil {
+	if err != nil || !slices.ContainsFunc(all, func(h Heartbeat) bool { return !h.Live() }) {
+		return err
+	}
+	if all, err = r.ReadWithReports(ctx); err != nil {
 		return err
 	}
 	_, obsolete := SplitObsolete(all)
@@ -109,16 +134,22 @@ func deleteObsolete(ctx context.Context, tx optional.Tx) error {
 			return err
 		}
 	}
-	return nil
+	return r.deleteOrphans(ctx)
 }
 
 // SplitObsolete splits heartbeats, which must be sorted newest first. An expired heartbeat is obsolete
 // if newer ones have its name and all its consumers, as after a restart, or if it exceeds the limits.
+// The heartbeat of a forwarder also needs a newer forwarder, which may have any name if the expired
+// one was standalone.
 func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 	names, consumers, expired := map[string]bool{}, map[string]bool{}, 0
+	forwarder, unreported := false, map[string]bool{} // a router without a report may run a forwarder
 	for _, h := range all {
 		if !h.Live() {
 			replaced := names[h.Name] && !slices.ContainsFunc(h.Consumers, func(name string) bool { return !consumers[name] })
+			if h.Forwards() {
+				replaced = (replaced || h.Standalone()) && (forwarder || unreported[h.Name])
+			}
 			if replaced || h.Age > expiredRetention || expired == maxExpired {
 				obsolete = append(obsolete, h)
 				continue
@@ -126,6 +157,7 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 			expired++
 		}
 		current, names[h.Name] = append(current, h), true
+		forwarder, unreported[h.Name] = forwarder || h.Forwards(), unreported[h.Name] || h.Report == nil
 		for _, name := range h.Consumers {
 			consumers[name] = true
 		}

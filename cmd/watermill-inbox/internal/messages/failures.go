@@ -29,12 +29,13 @@ type failureGroupJSON struct {
 	Topic     string     `json:"topic,omitempty"`    // outbox only
 	Error     string     `json:"error"`              // the value for --group
 	Dead      int        `json:"dead"`
-	Failing   int        `json:"failing"`         // number of retrying messages
-	First     *time.Time `json:"first_failed_at"` // earliest failure; for retrying outbox messages, based on the due time
-	Last      *time.Time `json:"last_failed_at"`  // latest failure; for retrying outbox messages, based on the due time
-	MessageID string     `json:"message_id"`      // of the group's latest message
-	Seq       int64      `json:"seq,omitempty"`   // of the latest message, unless that is a retrying inbox message
-	LastError string     `json:"last_error"`      // of the latest message
+	Failing   int        `json:"failing"`             // number of retrying messages
+	Uncounted int        `json:"uncounted,omitempty"` // how many of the retrying outbox messages have no rejection
+	First     *time.Time `json:"first_failed_at"`     // earliest failure; for retrying outbox messages, based on the due time
+	Last      *time.Time `json:"last_failed_at"`      // latest failure; for retrying outbox messages, based on the due time
+	MessageID string     `json:"message_id"`          // of the group's latest message
+	Seq       int64      `json:"seq,omitempty"`       // of the latest message, unless that is a retrying inbox message
+	LastError string     `json:"last_error"`          // of the latest message
 }
 
 func FailuresCommand(app *cli.App) *cobra.Command {
@@ -49,7 +50,10 @@ To select a group in another command, pass its ERROR text to --group.
 
 FIRST SEEN and LAST SEEN are the times of a group's earliest and latest failure. For a dead message,
 only the time when it died counts. Both columns show "-" for an outbox group with retrying
-messages, because the outbox does not record when those messages failed.
+messages that were rejected, because the outbox does not record when those messages failed.
+
+With migration 8, RETRYING includes outbox messages that fail without a rejection, for example because
+the broker is unavailable. Other commands show them as pending or scheduled, and --group omits them.
 
 The counts can be incomplete, because the command reads at most 5,000 messages of each kind:
 
@@ -90,8 +94,8 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 	list := make([]failureGroupJSON, len(found.Groups))
 	for i, g := range found.Groups {
 		list[i] = failureGroupJSON{
-			Consumer: g.Consumer, Topic: g.Topic, Error: g.Error, Dead: g.Dead, Failing: g.Failing, First: output.JSONTime(g.First), Last: output.JSONTime(g.Last),
-			MessageID: g.MessageID, Seq: g.Seq, LastError: g.LastError,
+			Consumer: g.Consumer, Topic: g.Topic, Error: g.Error, Dead: g.Dead, Failing: g.Failing, Uncounted: g.Uncounted,
+			First: output.JSONTime(g.First), Last: output.JSONTime(g.Last), MessageID: g.MessageID, Seq: g.Seq, LastError: g.LastError,
 		}
 	}
 	err := app.Print(failuresJSON{Groups: list, More: found.More()}, func(w io.Writer) {
@@ -100,7 +104,7 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 			where, first, last := "inbox consumer "+g.Consumer, output.Time(g.First), output.Time(g.Last)
 			if g.Consumer == "" {
 				where = "outbox topic " + g.Topic
-				if g.Failing > 0 { // the store substitutes due times for the unknown failure times
+				if g.Failing > g.Uncounted { // the store substitutes due times for the unknown failure times
 					first, last = "-", "-"
 				}
 			}

@@ -47,7 +47,7 @@ Use this command for producers that only insert outbox rows; see
 docs/formats.md#insert-an-outbox-row.
 
 A service that uses the library's router already runs a forwarder if its Config.Publisher is set.
-Any number of forwarders can share an outbox.
+Any number of forwarders can share an outbox. With migration 8, each writes a heartbeat for the console.
 
 By default, a message goes to the default exchange with its topic as the routing key, so it reaches
 the queue with the topic's name.

@@ -1,0 +1,74 @@
+package activity
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A consumer is reported after minTimeouts timeouts, until none has occurred for timeoutsEnd.
+const (
+	minTimeouts = 3
+	timeoutsEnd = 30 * time.Second
+)
+
+// TimedOut records that a delivery of consumer timed out before its handler started. It does
+// nothing unless [Start] has been called for work, which may be nil.
+func TimedOut(work *uow.UnitOfWork, consumer string) {
+	if found, ok := recorders.Load(work); ok && consumer != "" && inbox.TextFault(consumer, inbox.MaxID) == "" {
+		found.(*recorder).timeouts.add(consumer)
+	}
+}
+
+// timingOut returns the sorted names of the consumers whose deliveries keep timing out.
+func timingOut(work *uow.UnitOfWork) []string {
+	if found, ok := recorders.Load(work); ok {
+		return found.(*recorder).timeouts.consumers()
+	}
+	return nil
+}
+
+// timeouts holds the current series of timeouts of each consumer.
+type timeouts struct {
+	mu     sync.Mutex
+	series map[string]timeoutSeries
+}
+
+type timeoutSeries struct {
+	count int
+	last  time.Time
+}
+
+func (s timeoutSeries) ended() bool { return time.Since(s.last) > timeoutsEnd }
+
+func (t *timeouts) add(consumer string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.series == nil {
+		t.series = map[string]timeoutSeries{}
+	}
+	s, known := t.series[consumer]
+	if s.ended() {
+		s.count = 0
+	}
+	if known || len(t.series) < maxNames {
+		t.series[consumer] = timeoutSeries{s.count + 1, time.Now()}
+	}
+}
+
+func (t *timeouts) consumers() (names []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.series, func(_ string, s timeoutSeries) bool { return s.ended() })
+	for name, s := range t.series {
+		if s.count >= minTimeouts {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

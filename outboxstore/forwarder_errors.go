@@ -1,0 +1,118 @@
+package outboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// errorsLinger is how long errors are collected before they are saved.
+	errorsLinger = time.Second
+	// errorsTimeout limits a save. It is short, because Run and RunOnce wait for their last save.
+	errorsTimeout = 2 * time.Second
+	// errorsChunk is the number of errors per statement.
+	errorsChunk = 500
+)
+
+// errorLog saves the publish errors that do not count as rejections, so that [Store.FailureGroups]
+// can report them. It uses separate transactions, which never delay or fail the release of a row.
+// An error that is not saved is dropped, because the row's next attempt repeats it.
+//
+// A nil errorLog saves nothing.
+type errorLog struct {
+	table  *activity.PublishErrors
+	logger watermill.LoggerAdapter
+	added  wake
+	warn   sync.Once
+
+	mu      sync.Mutex
+	unsaved map[int64]activity.PublishError
+}
+
+// newErrorLog returns nil if work is not that of a SQL store.
+func newErrorLog(work *uow.UnitOfWork, logger watermill.LoggerAdapter) *errorLog {
+	if work.Validate() != nil {
+		return nil
+	}
+	return &errorLog{table: activity.NewPublishErrors(work), logger: logger, added: newWake()}
+}
+
+// add collects the error of a row, unless the row already stores that of a rejection.
+func (l *errorLog) add(c Claimed, err error) {
+	if l == nil || c.Rejections > 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.unsaved == nil {
+		l.unsaved = map[int64]activity.PublishError{}
+	}
+	if len(l.unsaved) < FailuresRead {
+		text := cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error")
+		l.unsaved[c.Lease.Seq] = activity.PublishError{Seq: c.Lease.Seq, Attempt: c.Attempt, Error: text}
+	}
+	l.added.signal()
+}
+
+// start saves errors in the background until stop is called. stop saves the remaining ones.
+func (l *errorLog) start(ctx context.Context) (stop func()) {
+	if l == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var saving sync.WaitGroup
+	saving.Go(func() {
+		for ctx.Err() == nil {
+			select {
+			case <-l.added:
+				timeutil.Sleep(ctx, errorsLinger)
+			case <-ctx.Done():
+			}
+			l.save(ctx)
+		}
+		l.save(ctx) // for errors that were added during the previous save
+	})
+	return func() {
+		cancel()
+		done := make(chan struct{})
+		go func() { defer close(done); saving.Wait() }()
+		timeutil.Sleep(context.WithoutCancel(ctx), errorsTimeout, done) // some drivers ignore a timeout
+	}
+}
+
+// save writes the collected errors, even if ctx is canceled.
+func (l *errorLog) save(ctx context.Context) {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	unsaved := l.unsaved
+	l.unsaved = nil
+	l.mu.Unlock()
+	if len(unsaved) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(uow.Detach(context.WithoutCancel(ctx)), errorsTimeout)
+	defer cancel()
+	sorted := slices.SortedFunc(maps.Values(unsaved), func(a, b activity.PublishError) int { return cmp.Compare(a.Seq, b.Seq) })
+	for chunk := range slices.Chunk(sorted, errorsChunk) {
+		if err := l.table.Record(ctx, chunk); err != nil {
+			if !errors.Is(err, errors.ErrUnsupported) {
+				l.warn.Do(func() { logErrorsNotSaved.Log(l.logger, err, nil) })
+			}
+			return
+		}
+	}
+}
