@@ -107,6 +107,7 @@ type console struct {
 	pace   pace
 	sample *sampler
 	pauses *pausesCache
+	checks *outboxChecks // nil without an outbox
 }
 
 //go:embed assets
@@ -129,6 +130,7 @@ func New(cfg Config) (http.Handler, error) {
 	}
 	if err == nil && cfg.Outbox != nil {
 		c.out, err = newBox("outbox", cfg.Outbox.UnitOfWork())
+		c.checks = newOutboxChecks(cfg.Outbox.UnitOfWork())
 	}
 	if err != nil {
 		return nil, err

@@ -49,10 +49,6 @@ type standing struct {
 	Failing, Dead number // from the failure groups, which are read less often
 }
 
-// Late reports whether the oldest pending message has been due for more than a minute, which is the
-// alert threshold in docs/operations/alerts.yml.
-func (s standing) Late() bool { return s.Oldest > time.Minute }
-
 // State returns the list that an overview row links to: the most urgent state that has messages.
 func (s standing) State() string {
 	for _, state := range []struct {
@@ -203,7 +199,7 @@ func withFailures(all []standing, found failures, known bool) []standing {
 		s.Failing, s.Dead = number{More: of.MoreFailing, Unknown: !known}, number{More: of.MoreDead, Unknown: !known}
 		for _, group := range of.Groups {
 			if group.Consumer == s.Consumer {
-				s.Failing.N += int64(group.Failing)
+				s.Failing.N += int64(group.Failing - group.Uncounted) // as in the list of retrying messages
 				s.Dead.N += int64(group.Dead)
 			}
 		}

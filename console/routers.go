@@ -24,10 +24,10 @@ func (v routersView) ByName() []activity.Heartbeat {
 	})
 }
 
-// expiredWithoutConsumers returns the names of the expired routers that no consumer's row can show.
+// expiredWithoutConsumers returns the names of the expired routers that no row can show.
 func (v routersView) expiredWithoutConsumers() (names []string) {
 	for _, h := range v.ByName() {
-		if !h.Live() && len(h.Consumers) == 0 {
+		if !h.Live() && len(h.Consumers) == 0 && !h.Standalone() {
 			names = append(names, cmp.Or(h.Name, "Unnamed router"))
 		}
 	}
@@ -67,7 +67,7 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	if cache.table == nil {
 		cache.table = activity.NewRouters(cmp.Or(c.in, c.out).work)
 	}
-	switch list, err := cache.table.Read(ctx); {
+	switch list, err := cache.table.ReadWithReports(ctx); {
 	case errors.Is(err, errors.ErrUnsupported):
 		cache.view, cache.expires = routersView{Missing: true}, time.Now().Add(c.pace.details)
 	case err != nil:

@@ -5,11 +5,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/summary"
 )
 
 // maxPurgeLag is the alert threshold in docs/operations/alerts.yml.
 const maxPurgeLag = time.Hour
+
+// timeoutRemedy covers the usual causes of deliveries that time out before their handler.
+const timeoutRemedy = "Raise the timeout, reduce the number of messages in flight, or add Throttle before Timeout."
 
 // summarize implements [summary.Console].
 func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.Item, error) {
@@ -32,6 +36,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 // summary returns what needs attention, most urgent first.
 func (r report) summary() []summary.Item {
 	items := []summary.Item{}
+	details := map[summary.Kind]string{summary.TimingOut: timeoutRemedy, summary.PublishFailing: msgstate.DisplayError(r.unpublished().cause)}
 	add := func(kind summary.Kind, affected func(consumerRow) bool, describe func(totals) string) {
 		item, sum := summary.Item{Kind: kind}, totals{}
 		for _, row := range r.rows {
@@ -45,17 +50,26 @@ func (r report) summary() []summary.Item {
 			}
 		}
 		if sum.rows.N > 0 {
-			item.Text = describe(sum)
+			item.Text, item.Detail = describe(sum), details[kind]
 			items = append(items, item)
 		}
 	}
-	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Process.Expired }, func(t totals) string {
+	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Consumer != "" && row.Process.Expired }, func(t totals) string {
 		return "No live process seen for " + t.rows.of("consumer") + "; last heartbeat " + short(t.heartbeat) + " ago"
+	})
+	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Consumer == "" && row.Process.Expired }, func(t totals) string {
+		return "No live forwarder seen; last heartbeat " + short(t.heartbeat) + " ago"
 	})
 	if names := r.routers.expiredWithoutConsumers(); len(names) > 0 {
 		text := "No live process seen for " + number{N: int64(len(names))}.of("router")
 		items = append(items, summary.Item{Kind: summary.NoLiveProcess, Text: text, Routers: names})
 	}
+	add(summary.PublishFailing, func(row consumerRow) bool { return row.Unpublished.N > 0 }, func(t totals) string {
+		return "Publishing is failing for " + t.unpublished.of("message")
+	})
+	add(summary.TimingOut, func(row consumerRow) bool { return row.Process.TimingOut }, func(totals) string {
+		return "Deliveries keep timing out before their handler starts"
+	})
 	add(summary.Dead, func(row consumerRow) bool { return row.Dead.N > 0 }, func(t totals) string { return t.dead.of("dead message") })
 	add(summary.OldBacklog, consumerRow.Late, func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" })
 	add(summary.Retrying, func(row consumerRow) bool { return row.Failing.N > 0 }, func(t totals) string { return t.retrying.of("retrying message") })
@@ -99,6 +113,7 @@ func (r report) omission() string {
 // totals aggregates the rows of one summary item.
 type totals struct {
 	rows, dead, retrying, pauses number
+	unpublished                  number
 	oldest                       time.Duration
 	heartbeat                    time.Duration // the age of the latest heartbeat
 }
@@ -107,7 +122,8 @@ func (t *totals) add(row consumerRow) {
 	if t.rows.N++; t.rows.N == 1 || row.Process.Age < t.heartbeat {
 		t.heartbeat = row.Process.Age
 	}
-	t.dead, t.retrying, t.oldest = t.dead.plus(row.Dead), t.retrying.plus(row.Failing), max(t.oldest, row.Oldest)
+	t.dead, t.retrying, t.oldest = t.dead.plus(row.Dead), t.retrying.plus(row.Failing), max(t.oldest, row.backlog)
+	t.unpublished = t.unpublished.plus(row.Unpublished.number)
 	t.pauses.N += row.pauses
 }
 

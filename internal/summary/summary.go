@@ -15,13 +15,18 @@ type Kind string
 // The kinds, in the order in which they are reported.
 //
 // Dead, Retrying and Paused need at least one such message or pause. The others mean:
-//   - NoLiveProcess: all heartbeats of a consumer, or of a router without consumers, have expired.
-//   - OldBacklog: a pending message has been due for over a minute.
+//   - NoLiveProcess: all heartbeats of a consumer, of the outbox's forwarders or of a router without
+//     consumers have expired.
+//   - PublishFailing: messages of an unpaused topic fail with errors that do not count as rejections.
+//   - TimingOut: deliveries of a consumer keep timing out before their handler starts.
+//   - OldBacklog: a pending message that no pause holds has been due for over a minute.
 //   - PurgeLag: a row has outlived its retention and Retention.Every by over an hour.
 //   - Incomplete: a query failed, the pauses are unavailable, or a read limit may hide failures.
 //   - UnknownProcess: a consumer's process is unknown, or no heartbeats are available.
 const (
 	NoLiveProcess  Kind = "no_live_process"
+	PublishFailing Kind = "publish_failing"
+	TimingOut      Kind = "timing_out"
 	Dead           Kind = "dead"
 	OldBacklog     Kind = "old_backlog"
 	Retrying       Kind = "retrying"
@@ -38,6 +43,7 @@ type Item struct {
 	Consumers []string `json:"consumers,omitempty"` // worst first
 	Outbox    bool     `json:"outbox,omitempty"`
 	Routers   []string `json:"routers,omitempty"`
+	Detail    string   `json:"detail,omitempty"` // the cause or the usual remedy
 }
 
 // Where names the first affected consumers or routers, and the outbox if it is affected.

@@ -36,6 +36,9 @@ func writeSummary(w io.Writer, items []summary.Item) {
 			item.Text += ": " + where
 		}
 		output.Row(w, item.Text)
+		if item.Detail != "" {
+			output.Row(w, "  "+item.Detail)
+		}
 	}
 	if len(items) == 0 {
 		output.Row(w, "Nothing needs attention.")

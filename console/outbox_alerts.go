@@ -1,0 +1,121 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/summary"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// publishedRead is how many finished rows are examined for the last published one.
+const publishedRead = 100
+
+// outboxChecks runs the queries that can refute an alert about the outbox. They run only while such
+// an alert is raised. If a query fails, the alert remains.
+type outboxChecks struct {
+	feature *optional.Feature
+	errors  *activity.PublishErrors
+
+	reading   chan struct{} // a semaphore that guards the following fields
+	backlog   cached[topicBacklog]
+	published cached[storage.Time]
+}
+
+func newOutboxChecks(work *uow.UnitOfWork) *outboxChecks {
+	return &outboxChecks{feature: optional.New(work, "summary.sql"), errors: activity.NewPublishErrors(work), reading: make(chan struct{}, 1)}
+}
+
+// topicBacklog is how long unclaimed messages of a topic had been due when they were read. head is the
+// topic of the first unfinished message with their ordering key.
+type topicBacklog struct {
+	topic, head string
+	micros      int64
+}
+
+// cached holds the rows of a query.
+type cached[T any] struct {
+	rows    []T
+	expires time.Time
+	changes int // the sampler's count of changes before the query
+}
+
+// read returns the rows of a statement in summary.sql, and whether they could be read.
+func (cache *cached[T]) read(ctx context.Context, c *console, name string, limit int, scan func(uow.Rows) (T, error)) ([]T, bool) {
+	select {
+	case c.checks.reading <- struct{}{}:
+		defer func() { <-c.checks.reading }()
+	case <-ctx.Done():
+		return nil, false
+	}
+	_, changes := c.sample.known()
+	if cache.changes == changes && time.Now().Before(cache.expires) {
+		return cache.rows, true
+	}
+	rows, err := optional.Query(uow.Detach(ctx), c.checks.feature, name, []any{limit}, scan)
+	if err != nil {
+		if ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
+			logReadFailed.Log(c.cfg.Logger, err, nil)
+		}
+		return nil, false
+	}
+	*cache = cached[T]{rows, time.Now().Add(c.pace.details), changes}
+	return rows, true
+}
+
+// unpausedBacklog returns how long the oldest outbox message that no pause holds has been due. oldest is
+// that time for all messages.
+func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, paused pausesView) time.Duration {
+	if oldest <= maxBacklog || len(paused.List) == 0 {
+		return oldest
+	}
+	topics, ok := c.checks.backlog.read(ctx, c, "backlog", counted, func(rows uow.Rows) (b topicBacklog, err error) {
+		err = rows.Scan(&b.topic, &b.head, &b.micros)
+		return b, err
+	})
+	if !ok {
+		return oldest
+	}
+	var micros int64
+	for _, b := range topics {
+		if !paused.holdsTopic(b.topic) && !paused.holdsTopic(b.head) {
+			micros = max(micros, b.micros)
+		}
+	}
+	return time.Duration(min(micros, oldest.Microseconds())) * time.Microsecond
+}
+
+// holdsTopic reports whether one of the pauses, which must be those of the outbox, applies to topic.
+func (v pausesView) holdsTopic(topic string) bool {
+	return slices.ContainsFunc(v.List, func(p inbox.Pause) bool { return storage.OnlyTopics(p.Name).Selects(topic) })
+}
+
+// forwarders returns the state of the outbox's processes. active is its last recorded activity, which
+// omits RunOnce and the earliest releases.
+func (c *console) forwarders(ctx context.Context, heartbeats []activity.Heartbeat, active time.Time) summary.Process {
+	if p := summary.Forwarders(heartbeats, active); !p.Expired {
+		return p
+	}
+	last, _ := c.checks.published.read(ctx, c, "last_published", publishedRead, func(rows uow.Rows) (at storage.Time, err error) {
+		err = rows.Scan(&at)
+		return at, err
+	})
+	if len(last) > 0 && last[0].UTC().After(active) {
+		active = last[0].UTC()
+	}
+	return summary.Forwarders(heartbeats, active)
+}
+
+// withPublishErrors adds the outbox messages that f selects and whose errors did not count as rejections.
+func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
+	return c.checks.errors.AddTo(uow.Detach(ctx), found, limit, func(failure fingerprint.Failure, _ time.Time) bool {
+		return (f.Topic == "" || f.Topic == failure.Topic) && !f.period.tooEarly(failure.Last) && !f.period.tooLate(failure.Last)
+	})
+}

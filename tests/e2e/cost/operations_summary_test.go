@@ -1,0 +1,45 @@
+package cost_test
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+)
+
+// summaryChecks also run beside a backlog.
+var summaryChecks = []operation{
+	{"summary: check the outbox", func(ctx context.Context, f *fixture) {
+		const limit = 20
+		f.statement(ctx, "summary.sql backlog", limit)
+		f.statement(ctx, "summary.sql last_published", limit)
+	}},
+}
+
+// summaryOperations need migration 8.
+var summaryOperations = []operation{
+	{"summary: report", func(ctx context.Context, f *fixture) { // the routers limit the size of this table
+		if f.reverted {
+			return
+		}
+		routers, id := activity.NewRouters(f.work), f.id()
+		check(routers.Write(ctx, activity.Heartbeat{ID: id, Report: &activity.Report{Forwards: true}}, false))
+		equal(true, must(routers.ReadWithReports(ctx))[0].Forwards())
+		f.statement(ctx, "heartbeat.sql delete", id)
+		f.statement(ctx, "reports.sql lock_orphans", 1)
+		f.statement(ctx, "reports.sql delete", id)
+	}},
+	{"summary: publish errors", func(ctx context.Context, f *fixture) {
+		if f.reverted {
+			return
+		}
+		table, e := activity.NewPublishErrors(f.work), f.envelope()
+		check(table.Record(ctx, []activity.PublishError{{Seq: must(f.out.AppendOwn(ctx, e))[0].Seq, Error: "no broker"}}))
+		all := func(fingerprint.Failure, time.Time) bool { return true }
+		equal(1, must(table.AddTo(ctx, inbox.Failures{}, page, all)).Groups[0].Uncounted)
+		check(table.Purge(ctx, page, true))
+		equal(1, must(f.out.Erase(ctx, inbox.Erasure{MessageID: e.Message.UUID})).Messages)
+	}},
+}
