@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
@@ -12,35 +13,53 @@ const (
 	barsWidth  = 300
 	barsAxis   = 16 // the position of the horizontal axis
 	barsLength = 14 // the length of the longest bar
-	barsMarks  = 33 // the top of the marks for dead messages
+	barsMarks  = 32 // the top of the marks for dead messages
+	maxBars    = 24 // more would be too narrow to read
 )
 
 // bars holds the SVG paths of an activity chart. Position and shape distinguish the kinds: processed
 // messages are bars above the axis, failures are bars below it, and dead messages are crosses.
 type bars struct {
 	Processed, Failed, Dead string
-	Peak                    int64 // the count of the longest bar
+	Peak                    int64 // the largest count of a period
 }
 
 func barsOf(periods []activity.Counts) (b bars) {
 	for _, counts := range periods {
 		b.Peak = max(b.Peak, counts[activity.Processed], counts[activity.Failed])
 	}
-	length := func(n int64) int64 { return max(2, n*barsLength/b.Peak) } // a single failure stays visible
+	periods = barCounts(periods)
+	var longest int64
+	for _, counts := range periods {
+		longest = max(longest, counts[activity.Processed], counts[activity.Failed])
+	}
+	length := func(n int64) int64 { return max(2, n*barsLength/longest) } // a single failure stays visible
 	var processed, failed, dead strings.Builder
 	for i, counts := range periods {
 		step := barsWidth / len(periods)
 		x := barsWidth - (len(periods)-i)*step
 		if n := counts[activity.Processed]; n > 0 {
-			_, _ = fmt.Fprintf(&processed, "M%d %dv-%dh%dV%dz", x, barsAxis-1, length(n), step-1, barsAxis-1)
+			_, _ = fmt.Fprintf(&processed, "M%d %dv-%dh%dV%dz", x, barsAxis-1, length(n), step-2, barsAxis-1)
 		}
 		if n := counts[activity.Failed]; n > 0 {
-			_, _ = fmt.Fprintf(&failed, "M%d %dv%dh%dV%dz", x, barsAxis+1, length(n), step-1, barsAxis+1)
+			_, _ = fmt.Fprintf(&failed, "M%d %dv%dh%dV%dz", x, barsAxis+1, length(n), step-2, barsAxis+1)
 		}
 		if counts[activity.Dead] > 0 {
-			_, _ = fmt.Fprintf(&dead, "M%d %dl4 5m0-5l-4 5", x+(step-5)/2, barsMarks)
+			_, _ = fmt.Fprintf(&dead, "M%d %dl6 6m0-6l-6 6", x+(step-8)/2, barsMarks)
 		}
 	}
 	b.Processed, b.Failed, b.Dead = processed.String(), failed.String(), dead.String()
 	return b
+}
+
+// barCounts sums adjacent periods, so that at most maxBars remain.
+func barCounts(periods []activity.Counts) (sums []activity.Counts) {
+	for group := range slices.Chunk(periods, max(1, (len(periods)+maxBars-1)/maxBars)) {
+		var sum activity.Counts
+		for _, counts := range group {
+			sum = sum.Plus(counts)
+		}
+		sums = append(sums, sum)
+	}
+	return sums
 }

@@ -61,16 +61,46 @@ ticks.forEach((tick, at) => tick.addEventListener("click", (event) => {
 }));
 document.getElementById("every")?.addEventListener("change", (event) => ticks.forEach((tick) => { tick.checked = event.target.checked; }));
 
-// Auto-refresh pauses while the tab is hidden, rows are selected, a dialog or details section is
-// open, or a text field has focus. It starts off on confirmation and result pages, because
-// reloading a result page would repeat the action.
+// Auto-refresh is on by default only on the overview. It starts off on confirmation and result pages,
+// because reloading a result page would repeat the action.
 const answer = "answer" in document.body.dataset || document.querySelector(".ask");
-refresh.value = answer ? "0" : sessionStorage.getItem("refresh") || "0";
+refresh.value = answer ? "0" : sessionStorage.getItem("refresh") || refresh.dataset.default;
 refresh.addEventListener("change", () => sessionStorage.setItem("refresh", refresh.value));
-let waited = 0;
+
+const fields = all("input:not([type=checkbox], [type=hidden]), textarea");
+
+// inUse reports whether a reload would discard the user's input, selection or expanded section.
+function inUse() {
+  return keys.open || ticks.some((tick) => tick.checked) || document.querySelector("main details[open]") !== null ||
+    fields.some((field) => field === document.activeElement || field.value !== field.defaultValue) || !getSelection().isCollapsed;
+}
+
+// A refresh would cancel a page that is still loading, so it waits this many milliseconds for one.
+const loading = 30000;
+let idleSince = Date.now();
+const postpone = (by) => { idleSince = Math.max(idleSince, Date.now() + by); };
+for (const name of ["keydown", "pointerdown", "touchmove", "wheel"]) document.addEventListener(name, () => postpone(0), { passive: true });
+document.addEventListener("submit", () => postpone(loading));
+
+const age = document.getElementById("age");
+const readAt = Date.now() - Number(age?.dataset.ms);
+
+// short formats seconds like the function of that name in view.go.
+function short(seconds) {
+  const [size, unit] = [[86400, "d"], [3600, "h"], [60, "min"]].find(([size]) => seconds >= size) ?? [1, "s"];
+  return `${Math.floor(seconds / size)} ${unit}`;
+}
+
 setInterval(() => {
-  const busy = document.hidden || keys.open || ticks.some((tick) => tick.checked) || document.querySelector("main details[open]") ||
-    document.activeElement?.closest("input:not([type=checkbox]), textarea");
-  waited = busy ? 0 : waited + 1;
-  if (refresh.value !== "0" && waited >= Number(refresh.value)) location.reload();
+  const on = refresh.value !== "0";
+  const paused = inUse();
+  if (age) {
+    const text = `This summary is up to ${short((Date.now() - readAt) / 1000)} old.`;
+    age.textContent = on && paused ? `${text} Auto-refresh is paused while you use the page.` : text;
+  }
+  if (paused) postpone(0);
+  if (on && !document.hidden && Date.now() - idleSince >= refresh.value * 1000) {
+    postpone(loading);
+    location.reload();
+  }
 }, 1000);

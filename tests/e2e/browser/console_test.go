@@ -208,7 +208,7 @@ func TestE2_RefreshSendsNoChangeAgain(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
 	p.open("inbox")
-	ask[string](p, `sessionStorage.setItem("refresh", "60"); "set"`) // as the list of the footer does
+	ask[string](p, `sessionStorage.setItem("refresh", "60"); "set"`) // as the list in the header does
 	p.open("inbox")
 	p.do(chromedp.Click(chromedp.CSS("input[name=seq]")))
 	s.readOnly.Store(true)

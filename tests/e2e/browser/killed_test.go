@@ -58,8 +58,6 @@ func TestE11_KilledServiceIsShown(t *testing.T) {
 	defer server.Close()
 	p := start(t, server.URL+"/")
 	p.open("")
-	ask[string](p, `sessionStorage.refresh = "10"`)
-	p.open("")
 	await := func(text string) {
 		for deadline := time.Now().Add(patience); !strings.Contains(p.text(), text); p.leave(chromedp.Sleep(0)) {
 			require.True(t, time.Now().Before(deadline), text)

@@ -1,17 +1,23 @@
 package browser
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 func manyConsumers() (names []string) {
@@ -57,4 +63,68 @@ func TestE11_FirstScreenShowsTheIncident(t *testing.T) {
 	p := start(t, s.url)
 	p.open("")
 	p.firstScreenShows("incident", "No live process seen for 27 consumers", "printer is offline")
+}
+
+type unreachable struct{ message.Publisher }
+
+func (unreachable) Publish(string, ...*message.Message) error {
+	return outboxstore.Unavailable(errors.New("connection refused"))
+}
+
+// One of 20 consumers has a large backlog and many dead messages, and the outbox cannot publish.
+func TestE11_OverviewOfALargeIncident(t *testing.T) {
+	s := newSite(t)
+	work, consumers := s.inbox.UnitOfWork(), append(manyConsumers()[:18], "billing", "mailing")
+	_, err := s.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 24000)
+		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, rejections, last_error, due_at, finished_at)
+		SELECT 'billing', 'orders', 'incident-' || i, x'', '{}', iif(i % 2, 'dead', 'accepted'), i % 2, iif(i % 2, 'payment service is unavailable', NULL),
+		       (unixepoch() - 900) * 1000000, iif(i % 2, unixepoch() * 1000000, NULL) FROM n`)
+	require.NoError(t, err)
+	stop := activity.Start(work, nil)
+	for _, name := range consumers {
+		activity.Count(work, name, activity.Processed, 41_000)
+	}
+	activity.Count(work, "billing", activity.Failed, 200_000)
+	activity.Count(work, "billing", activity.Dead, 12_000)
+	stop()
+	report := &activity.Report{Forwards: true, Timeouts: []string{"mailing"}}
+	require.NoError(t, activity.NewRouters(work).Write(t.Context(), activity.Heartbeat{ID: "a", Name: "shop", Host: "web-1", Consumers: consumers, Report: report}, false))
+	_, err = s.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
+	require.NoError(t, err)
+	f, err := outboxstore.NewForwarder(s.outbox, unreachable{}, outboxstore.ForwarderConfig{Logger: watermill.NopLogger{}})
+	require.NoError(t, err)
+	_, err = f.RunOnce(t.Context())
+	require.Error(t, err)
+
+	p := start(t, s.url)
+	p.openUntil("", "Publishing is failing")
+	p.firstScreenShows("large", "connection refused", "keep timing out", "dead messages", "Backlog")
+	p.do(chromedp.EmulateViewport(360, 640))
+	require.Less(t, ask[float64](p, `document.querySelector(".standings tbody tr").getBoundingClientRect().top`), 800.0, "the consumers start early")
+	require.Less(t, ask[float64](p, `document.querySelector("header #refresh").getBoundingClientRect().bottom`), 100.0)
+	require.NotContains(t, p.text(), "Bars above the line", "the legend is collapsed")
+}
+
+func TestE11_OverviewRefreshesUnlessInUse(t *testing.T) {
+	p := start(t, newSite(t).url)
+	interval := func() string { return ask[string](p, `document.getElementById("refresh").value`) }
+	// skip advances the page's clock, so that the test need not wait for the interval.
+	const skip = `{ const now = Date.now; Date.now = () => now() + 120000; } "skipped"`
+	p.open("inbox")
+	require.Equal(t, "0", interval())
+	p.open("?range=24h")
+	require.Equal(t, "10", interval())
+
+	ask[string](p, `document.querySelector("input[name=reason]").value = "typed, and then left"`)
+	ask[string](p, skip)
+	require.Eventually(t, func() bool {
+		return strings.Contains(p.text(), "up to 2 min old. Auto-refresh is paused")
+	}, patience, 100*time.Millisecond)
+	require.Equal(t, "typed, and then left", ask[string](p, `document.querySelector("input[name=reason]").value`))
+
+	p.leave(chromedp.Func(func(context.Context, *chromedp.Target) error {
+		ask[string](p, `document.querySelector("input[name=reason]").value = ""; `+skip)
+		return nil
+	}))
+	require.Equal(t, "?range=24h", ask[string](p, `location.search`))
 }
