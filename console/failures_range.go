@@ -25,6 +25,9 @@ func (c *console) groupRange(ctx context.Context, f filter) (found failures, err
 		}
 		return err
 	})
+	if err == nil && c.out != nil && f.Consumer == "" {
+		found.out, err = c.withPublishErrors(ctx, found.out, f, groupedInRange)
+	}
 	if err != nil {
 		return failures{}, err
 	}

@@ -29,6 +29,41 @@ type consumerRow struct {
 	Process  summary.Process
 	Activity activityRow
 	pauses   int64
+	backlog  time.Duration // like Oldest, without the messages that a pause holds
+
+	Unpublished unpublished // only for the outbox
+}
+
+// maxBacklog is the alert threshold in docs/operations/alerts.yml.
+const maxBacklog = time.Minute
+
+// Late reports whether a pending message that no pause holds has been due for too long.
+func (r consumerRow) Late() bool { return r.backlog > maxBacklog }
+
+// Quiet reports whether the row has no known messages and needs no attention.
+func (r consumerRow) Quiet() bool {
+	return r.Dead.N+r.Failing.N+r.Waiting.N+r.Scheduled.N+r.Running.N == 0 && !r.Process.Expired && !r.Process.TimingOut
+}
+
+// unpublished describes the outbox messages whose errors did not count as rejections.
+type unpublished struct {
+	number
+	cause string // the error of the largest group
+}
+
+// unpublished omits paused topics, because their messages are not attempted.
+func (r report) unpublished() (u unpublished) {
+	largest := 0
+	for _, g := range r.failures.out.Groups {
+		if r.pausedTopics.holdsTopic(g.Topic) {
+			continue
+		}
+		if u.N += int64(g.Uncounted); g.Uncounted > largest {
+			largest, u.cause = g.Uncounted, g.Error
+		}
+	}
+	u.More = r.failures.out.MoreFailing
+	return u
 }
 
 func (r consumerRow) processUnknown() bool {
@@ -66,6 +101,12 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 		processes = summary.Processes(r.routers.list, func(name string) time.Time { return r.activity.byName[name].activeAt })
 	}
 	r.rows = r.consumerRows(processes)
+	if i := slices.IndexFunc(r.rows, func(row consumerRow) bool { return row.Consumer == "" }); i >= 0 && c.out != nil {
+		row := &r.rows[i]
+		row.Process = c.forwarders(ctx, r.routers.list, row.Activity.activeAt)
+		row.backlog, row.Unpublished = c.unpausedBacklog(ctx, row.Oldest, r.pausedTopics), r.unpublished()
+	}
+	slices.SortStableFunc(r.rows, worstFirst)
 	return r, nil
 }
 
@@ -93,29 +134,31 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 		all[s.Consumer] = s
 	}
 	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
-		row := consumerRow{standing: s, Process: processes[s.Consumer], Activity: r.activity.byName[s.Consumer]}
+		row := consumerRow{standing: s, Process: processes[s.Consumer], Activity: r.activity.byName[s.Consumer], backlog: s.Oldest}
 		if s.Consumer == "" {
 			row.pauses = int64(len(r.pausedTopics.List))
 		} else if r.pausedConsumers.Of(s.Consumer) != nil {
-			row.pauses = 1
+			row.pauses, row.backlog = 1, 0
 		}
 		rows = append(rows, row)
 	}
-	slices.SortStableFunc(rows, worstFirst)
 	return rows
 }
 
 // worstFirst orders rows by the problems of the summary, in the summary's order.
 func worstFirst(a, b consumerRow) int {
 	severity := func(r consumerRow) []int64 {
-		var expired, late int64
+		var expired, timingOut, late int64
 		if r.Process.Expired {
 			expired = 1
 		}
-		if r.Late() {
-			late = int64(r.Oldest)
+		if r.Process.TimingOut {
+			timingOut = 1
 		}
-		return []int64{expired, r.Dead.N, late, r.Failing.N, r.pauses}
+		if r.Late() {
+			late = int64(r.backlog)
+		}
+		return []int64{expired, r.Unpublished.N, timingOut, r.Dead.N, late, r.Failing.N, r.pauses}
 	}
 	return slices.Compare(severity(b), severity(a))
 }

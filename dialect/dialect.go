@@ -61,6 +61,9 @@ type Dialect struct {
 	//   - heartbeat.sql: the heartbeats of routers
 	//   - expiries.sql: the backoff and the limit for stored messages whose lease has expired
 	//   - outbox_unclassified.sql: the separate count of unclassified publish errors
+	//   - outbox_errors.sql: publish errors that do not count as rejections
+	//   - reports.sql: the forwarders and timeouts that accompany heartbeats
+	//   - summary.sql: checks of the summary's alerts about the outbox
 	//   - attempts.sql: the errors of a message's last attempts
 	//   - purge.sql: purging from a cursor, and measuring the purge's lag
 	//   - planner.sql: planner settings, and the check for the indexes of migration 5

@@ -197,8 +197,13 @@ var known = map[string]contents{
 	"heartbeat.sql": {mayLack: true, required: "write read lock_expired delete", optional: []string{"available"}},
 	// This file needs the table of migration 7.
 	"outbox_unclassified.sql": {mayLack: true, required: "read reset add sweep purge", optional: []string{"available"}},
-	// This file needs a table of migration 8, and claims that return lease_expired; see stored.sql.
+	// These files need the tables of migration 8.
+	"reports.sql":       {mayLack: true, required: "write read lock_orphans delete", optional: []string{"available"}},
+	"outbox_errors.sql": {mayLack: true, required: "record read sweep purge", optional: []string{"available"}},
+	// This file also needs claims that return lease_expired; see stored.sql.
 	"expiries.sql": {mayLack: true, required: "add read back_off errors sweep purge", optional: []string{"available"}},
+
+	"summary.sql": {mayLack: true, required: "backlog last_published"},
 	"database.sql": {
 		mayLack: true,
 		optional: []string{

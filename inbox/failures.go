@@ -21,6 +21,10 @@ type FailureGroup struct {
 	// Dead is the number of dead messages in the group, and Failing is the number of retrying
 	// messages.
 	Dead, Failing int
+	// Uncounted is how many of the Failing outbox messages have no rejection, because the broker or
+	// their destination is unavailable, or because their error is unclassified. Lists show them as
+	// pending or scheduled, and filters by error do not select them.
+	Uncounted int
 	// First and Last are the times of the earliest and the latest failure in the group.
 	First, Last time.Time
 	// MessageID, Seq and LastError describe the message that failed most recently. Seq is its row

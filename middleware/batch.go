@@ -188,7 +188,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	case v = <-m.answer:
 	case <-m.ctx.Done():
 		if b.leave(m) {
-			return nil, b.cfg.UnitOfWork.expired(msg, "while the message was queued for a batch handler", m.ctx.Err())
+			return nil, b.cfg.UnitOfWork.expired(b.work, msg, "while the message was queued for a batch handler", m.ctx.Err())
 		}
 		v = <-m.answer
 	}

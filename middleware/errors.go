@@ -10,8 +10,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var errNacked = pipeline.ErrNacked
@@ -46,12 +48,13 @@ func readable(err error) (tame error) {
 // expired returns the error for a delivery whose context was canceled before its handler started.
 // If the cause was a timeout, expired also logs it with the message's ID. Without that log line, a
 // message that times out on every redelivery would go unnoticed.
-func (c *UnitOfWorkConfig) expired(msg *message.Message, when string, err error) error {
+func (c *UnitOfWorkConfig) expired(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err
 	}
 	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
+	activity.TimedOut(work, c.Consumer(msg))
 	if d := delivery.Of(msg); d != nil {
 		d.FailureLogged.Store(true)
 	}

@@ -197,7 +197,7 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	case v = <-m.answer:
 	case <-m.ctx.Done():
 		if s.leave(m) {
-			return nil, s.cfg.UnitOfWork.expired(msg, "while the message was queued for a shared transaction", m.ctx.Err())
+			return nil, s.cfg.UnitOfWork.expired(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
 		}
 		v = <-m.answer
 	}

@@ -161,7 +161,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 			succeeded = true
 			return produced, nil
 		case ended && !ran:
-			return nil, u.cfg.expired(msg, "before the transaction began", err)
+			return nil, u.cfg.expired(u.work, msg, "before the transaction began", err)
 		case inbox.Transient(err) && errors.As(err, &taken):
 			// Delay the nack, or the broker would redeliver the message in a tight loop.
 			timeutil.Sleep(ctx, taken.hold-time.Since(began), u.cfg.Closing)

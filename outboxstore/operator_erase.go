@@ -258,6 +258,9 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 			return nil, nil, err
 		}
 	}
+	if err := x.store.optional.errors.Forget(ctx, seqsOf(erased)); err != nil {
+		return nil, nil, err
+	}
 	return erased, gone, nil
 }
 

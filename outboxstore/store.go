@@ -193,8 +193,8 @@ func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, erro
 	return conn.Exec(ctx, s.sql[name], args...)
 }
 
-// optionalFeatures holds the features that need the tables of migration 3 or 7. Its fields are nil in an
-// inbox queue.
+// optionalFeatures holds the features that need the tables of migration 3, 7 or 8. Its fields are nil in
+// an inbox queue.
 type optionalFeatures struct {
 	history *activity.History
 	states  *msgstate.Reader
@@ -206,6 +206,7 @@ type optionalFeatures struct {
 
 	unclassified        *optional.Feature
 	unclassifiedSweeper *optional.Sweeper
+	errors              *activity.PublishErrors
 }
 
 func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
@@ -220,6 +221,7 @@ func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 
 		unclassified:        optional.New(work, "outbox_unclassified.sql"),
 		unclassifiedSweeper: new(optional.Sweeper),
+		errors:              activity.NewPublishErrors(work),
 	}
 }
 

@@ -69,6 +69,11 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := s.purgeUnclassified(ctx, policy.chunk(), total < int64(policy.chunk())); err != nil {
 		return total, fmt.Errorf("outboxstore: purge counts of unclassified errors: %w", err)
 	}
+	if s.queue == nil {
+		if err := s.optional.errors.Purge(ctx, policy.chunk(), total < int64(policy.chunk())); err != nil {
+			return total, fmt.Errorf("outboxstore: purge publish errors: %w", err)
+		}
+	}
 	return total, s.purgeHistory(ctx, policy, total)
 }
 

@@ -13,7 +13,7 @@ import (
 const page = 5
 
 // operations run while no filled message is due. They leave no due message behind.
-var operations = slices.Concat(inboxOperations, outboxOperations, readOperations, gaugeOperations, purgeOperations, otherOperations)
+var operations = slices.Concat(inboxOperations, outboxOperations, readOperations, gaugeOperations, purgeOperations, otherOperations, summaryChecks, summaryOperations)
 
 // inHandlers holds the operations that run statements without the library's planner settings. Only
 // those statements can get custom plans.
@@ -27,7 +27,7 @@ var inHandlers = slices.DeleteFunc(slices.Clone(operations), func(o operation) b
 })
 
 // besideBacklog holds the operations that run beside due messages.
-var besideBacklog = slices.Concat(named("backlog, ", readOperations), named("backlog, ", gaugeOperations), []operation{
+var besideBacklog = slices.Concat(named("backlog, ", readOperations), named("backlog, ", gaugeOperations), named("backlog, ", summaryChecks), []operation{
 	{"backlog, inbox: claim", func(ctx context.Context, f *fixture) { claimPage(ctx, f.queues) }},
 	{"backlog, inbox: claim for an idle consumer", func(ctx context.Context, f *fixture) {
 		equal(0, len(must(f.queues.Scope(idle.consumer).Claim(ctx, claimRequest))))
