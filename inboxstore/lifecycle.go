@@ -331,7 +331,7 @@ func (s inPlace) giveUp(ctx context.Context, seq int64, text textFunc) (consumer
 	if err != nil {
 		return "", err
 	}
-	if r.state != recordPending && r.state != recordLeased || !r.lastError.Valid && !rowformat.IsRetryQueue(r.queue) {
+	if !r.canGiveUp() {
 		return "", inbox.ErrInFlight
 	}
 	r.lastError.String = cmp.Or(r.lastError.String, blockedErrorText)
@@ -365,9 +365,17 @@ func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err err
 	return s.update(ctx, r, 0, text)
 }
 
-// replay replays dead messages in the order of seqs. It returns the consumer of each replayed
-// message.
+// replay replays dead messages in the order of seqs, which is ascending. It returns the consumer of
+// each replayed message.
 func (s inPlace) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
+	if s.hasBulk(len(seqs)) {
+		return s.replayMany(ctx, seqs)
+	}
+	return s.replayEach(ctx, seqs)
+}
+
+// replayEach implements replay with statements for single rows.
+func (s inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []string, err error) {
 	var accepted []int64 // consecutive accepted messages are replayed together
 	flush := func() error {
 		replayed, err := s.replayAccepted(ctx, accepted...)

@@ -52,6 +52,7 @@ type record struct {
 	direct             bool         // the application has called the store, and cannot choose another ID
 	attempts           int
 	lastError          sql.NullString
+	stored             string // the metadata column of a locked row
 	undecodable        string // the metadata column, if it cannot be decoded
 }
 
@@ -89,6 +90,11 @@ func storedTopic(topic string) string { return inbox.Clean(topic, inbox.MaxID) }
 
 func (r *record) fail(cause string, attempts int) {
 	r.lastError, r.attempts = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}, attempts
+}
+
+// canGiveUp reports whether the message is retrying or is in the retry queue.
+func (r *record) canGiveUp() bool {
+	return (r.state == recordPending || r.state == recordLeased) && (r.lastError.Valid || rowformat.IsRetryQueue(r.queue))
 }
 
 // refineKey updates the tenant and idempotency key of a message from a broker to those of failed,

@@ -65,18 +65,26 @@ func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, st
 // [inbox.ErrInFlight] if that condition fails or the row does not exist.
 func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
-	var metadata string
-	found, err := s.row(ctx, "lock_record", []any{lease.Seq, lease.Receipt},
-		&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &metadata, &r.lastError, &r.attempts)
+	found, err := s.row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockedColumns()...)
 	if err != nil || !found {
 		return nil, cmp.Or(err, inbox.ErrInFlight)
 	}
-	r.key.Consumer = rowformat.Consumer(r.queue)
-	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
-	if json.Unmarshal([]byte(metadata), new(map[string]string)) != nil {
-		r.undecodable = metadata
-	}
+	r.decode()
 	return r, nil
+}
+
+// lockedColumns returns the scan destinations for a row of lock_record. Call decode after the scan.
+func (r *record) lockedColumns() []any {
+	return []any{&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &r.stored, &r.lastError, &r.attempts}
+}
+
+// decode sets the fields that derive from the scanned columns.
+func (r *record) decode() {
+	r.key.Consumer = rowformat.Consumer(r.queue)
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, r.stored)
+	if json.Unmarshal([]byte(r.stored), new(map[string]string)) != nil {
+		r.undecodable = r.stored
+	}
 }
 
 func (s *Store) neverFailed(ctx context.Context, held *claim) (never bool, err error) {

@@ -51,8 +51,8 @@ type DeadFilter struct {
 	Limit int
 }
 
-// MaxPage is the maximum number of rows that are listed in one call, or replayed or discarded in
-// one transaction.
+// MaxPage is the maximum number of rows that are listed in one call, or changed in one
+// transaction.
 const MaxPage = outboxstore.MaxPage
 
 func (f *DeadFilter) prepare() error {

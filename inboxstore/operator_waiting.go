@@ -137,7 +137,36 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
 		s.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
 	}()
-	for _, seq := range seqs { // one transaction each, so that a locked message does not affect the others
+	for page := range slices.Chunk(seqs, MaxPage) {
+		changed, err := s.giveUpPage(ctx, page)
+		total.Changed += len(changed)
+		for _, consumer := range changed {
+			consumers[consumer] = true
+		}
+		if err != nil {
+			return total, fmt.Errorf("inboxstore: mark retrying message as dead: %w", err)
+		}
+	}
+	return total, nil
+}
+
+// giveUpPage marks messages as dead and returns the consumer of each. It uses one transaction if
+// possible. After a lock timeout or repeated deadlocks, each message gets a separate transaction, so
+// that a locked message does not affect the others.
+func (s *Store) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
+	rest := page
+	if s.hasBulk(len(page)) {
+		err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
+			changed, rest, err = s.giveUpMany(ctx, page, text)
+			return err
+		})
+		if class := s.work.Class(err); class == dialect.LockTimeout || class == dialect.Retryable {
+			changed, rest = nil, page
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	for _, seq := range rest {
 		var consumer string
 		err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
 			consumer, err = s.transitions.giveUp(ctx, seq, text)
@@ -146,13 +175,12 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 		switch {
 		case errors.Is(err, inbox.ErrInFlight), s.work.Class(err) == dialect.LockTimeout:
 		case err != nil:
-			return total, fmt.Errorf("inboxstore: mark retrying message as dead: %w", err)
+			return changed, err
 		default:
-			consumers[consumer] = true
-			total.Changed++
+			changed = append(changed, consumer)
 		}
 	}
-	return total, nil
+	return changed, nil
 }
 
 // GiveUpAll calls [Store.GiveUp] for one page of the retrying messages that match filter. See
