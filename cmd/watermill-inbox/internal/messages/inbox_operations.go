@@ -3,13 +3,14 @@ package messages
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 )
@@ -48,13 +49,13 @@ const lockedHint = "A delivery in progress may have locked the message. Run the 
 
 const pollingHint = "A running service notices the change within about 5 seconds by default."
 
-// pauseHint returns a function that names the paused consumers of rows.
-func pauseHint(db *database.DB) func(context.Context, []rowStatus) string {
-	return func(ctx context.Context, rows []rowStatus) string {
+// pauseHint returns a function that names the paused consumers among the given ones.
+func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
+	return func(ctx context.Context, consumers map[string]bool) string {
 		pauses, _ := db.Inbox.Pauses(ctx) // the change has committed, so a hint must not fail the command
 		var lines []string
 		for _, p := range pauses {
-			if slices.ContainsFunc(rows, func(row rowStatus) bool { return row.consumer == p.Name }) {
+			if consumers[p.Name] {
 				lines = append(lines, fmt.Sprintf(`Consumer %q is paused, so its messages wait until you run "inbox resume".`, p.Name))
 			}
 		}
@@ -71,13 +72,27 @@ func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]
 	}
 }
 
+// waitingPager returns a function that lists retrying messages. If they fill a page, it saves several
+// queries per page: it reads the database's clock once, and reports blocked and paused messages as pending.
 func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
+	var dbTime, readAt time.Time
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListWaiting(ctx, f)
 		if err != nil {
 			return nil, err
 		}
-		return waitingStatuses(ctx, db, rows)
+		if readAt.IsZero() {
+			if len(rows) < f.Limit {
+				return waitingStatuses(ctx, db, rows)
+			}
+			dbTime, readAt = waitingTime(ctx, db, rows...), time.Now()
+		}
+		now := dbTime.Add(time.Since(readAt))
+		return convert(rows, func(row inboxstore.WaitingRow) rowStatus {
+			due := row.Envelope.DueAt
+			state := inbox.Finding{State: inbox.StateWaiting, Seq: row.Seq, Attempts: row.Attempts, At: due, Now: now}.StateName()
+			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: state, delayed: due.After(now), waiting: true, failed: row.Attempts > 0}
+		}), nil
 	}
 }
 
@@ -146,6 +161,7 @@ func inboxOperationCommand(app *cli.App, use, short, long string, newOperation f
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)
+			o.pagesByNumber = true
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -27,6 +28,8 @@ type operation struct {
 	// removes is true if the operation deletes a row or moves it to a new number, so that the old
 	// number is no longer found.
 	removes bool
+	// pagesByNumber is true if list can start after any number.
+	pagesByNumber bool
 	// list returns the next page of rows that match the filter.
 	list        func(ctx context.Context, after int64) ([]rowStatus, error)
 	read        func(ctx context.Context, seq int64) (rowStatus, error)
@@ -38,8 +41,8 @@ type operation struct {
 	cancelHint  string                                                                       // printed if a skipped row is pending or scheduled
 	changedHint string                                                                       // printed if any row was changed
 	warning     string                                                                       // printed before the prompt
-	// pauseHint, if not nil, returns a text that replaces changedHint, or "" if no row is paused.
-	pauseHint func(ctx context.Context, rows []rowStatus) string
+	// pauseHint, if not nil, returns a text that replaces changedHint, or "" if no consumer is paused.
+	pauseHint func(ctx context.Context, consumers map[string]bool) string
 	// failedFlag is the value of --failed, or nil if the command does not have that flag.
 	failedFlag *bool
 	// guardsReused is true if the operation skips "reused-" rows unless they are selected by number.
@@ -66,88 +69,61 @@ type changedJSON struct {
 // is also the most unchanged messages that are reported individually.
 const maxListed = 10
 
+// interruptGrace is how long the current page may take after an interrupt. Canceling it immediately
+// could lose the result of its commit, and the reported count would be too low.
+const interruptGrace = 5 * time.Second
+
 // runOperation reads the selected rows, asks for confirmation, and applies o to those whose state
-// allows it. A row that starts to match the filter while the prompt is open is not changed.
+// allows it. A row that starts to match the filter later is not changed, so the command ends even if
+// replayed messages die again.
 func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o operation, seqs []int64) error {
-	selected, err := selectRows(ctx, app, o, seqs)
-	if err != nil {
-		return err
-	}
-	if o.failedFlag != nil && *o.failedFlag {
+	if o.onlyFailed() {
 		accepts := o.accepts
 		o.wanted, o.accepts = stateRetrying, func(s rowStatus) bool { return s.failed && accepts(s) }
-		if len(seqs) == 0 {
-			selected = slices.DeleteFunc(selected, func(s rowStatus) bool { return !s.failed })
-		}
 	}
-	var total changedJSON
+	selected, err := selectRows(ctx, app, o, seqs)
+	if err != nil {
+		return fmt.Errorf("nothing was %s: %w", o.participle, err)
+	}
+	total := changedJSON{Asked: selected.asked}
 	if len(seqs) == 0 {
-		selected, total.Skipped = o.skipReused(app, selected)
+		selected.reused, total.Skipped = o.skipReused(app, selected.reused)
 	}
-	if len(selected) == 0 {
+	if total.Asked == 0 {
 		if total.Skipped == 0 {
 			app.Notef("No %s messages match.", o.wanted)
 		}
 		return showChanged(app, o, total)
 	}
-	var accepted, skipped []rowStatus
-	for _, row := range selected {
-		if o.accepts(row) {
-			accepted = append(accepted, row)
-		} else {
-			skipped = append(skipped, row)
-		}
-	}
-	limit := maxListed
-	if len(seqs) > 0 {
-		limit = len(selected)
-	}
-	total.Asked = len(selected)
-	if len(accepted) == 0 {
-		o.reportSkipped(app, skipped, limit, "nothing was "+o.participle)
+	if len(selected.seqs) == 0 {
+		o.explainSkipped(app, selected.skipped, "nothing was "+o.participle)
 		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails in the same way in every state
 			return err
 		}
 		return cmp.Or(showChanged(app, o, total), cli.ErrReported)
 	}
-	o.reportSkipped(app, skipped, limit, "it will not be "+o.participle)
-	if healthy := slices.DeleteFunc(slices.Clone(accepted), hasFailed); o.failedFlag != nil && len(healthy) > 0 {
-		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.", describeRows(healthy))
-	}
-	if o.warning != "" {
-		app.Notef("%s", o.warning)
-	}
-	o.warnOfReused(app, accepted)
-	if err := app.Confirm(ctx, o.action, describeRows(accepted)); err != nil {
+	if err := o.confirm(ctx, app, selected); err != nil {
 		return err
 	}
 	defer func() { app.AuditCommand(cmd, total.Changed) }() // also after an error
+	limit := selected.skipped.limit
 	var unchanged []rowStatus
-	done := 0
-	p := app.NewProgress(o.participle)
-	for page := range slices.Chunk(accepted, outboxstore.MaxPage) {
-		changed, err := o.apply(ctx, seqsOf(page)...)
-		total.Changed += changed.Changed
-		if err == nil {
-			var found []rowStatus
-			found, err = o.findUnchanged(ctx, page, changed.Changed, limit-len(unchanged))
-			unchanged = append(unchanged, found...)
+	if total.Changed, unchanged, err = o.applyPages(ctx, app, selected.seqs, limit); err != nil {
+		if ctx.Err() != nil {
+			_ = showChanged(app, o, total) // the error below repeats the count
+			app.Notef("To continue, run the command again.")
 		}
-		if err != nil {
-			return fmt.Errorf("stopped after %d of %s %s: %w", total.Changed, pluralize(total.Asked, "messages"), o.participle, err)
-		}
-		done += len(page)
-		p.Report(int64(done), int64(len(accepted)))
+		return fmt.Errorf("stopped after %d of %s %s: %w", total.Changed, pluralize(total.Asked, "messages"), o.participle, err)
 	}
 	if err := showChanged(app, o, total); err != nil {
 		return err
 	}
-	o.reportUnchanged(app, unchanged, len(accepted)-total.Changed, limit)
+	o.reportUnchanged(app, unchanged, len(selected.seqs)-total.Changed, limit)
 	if total.Changed == 0 {
 		return cli.ErrReported
 	}
 	if o.pauseHint != nil {
-		o.changedHint = cmp.Or(o.pauseHint(ctx, accepted), o.changedHint)
+		o.changedHint = cmp.Or(o.pauseHint(ctx, selected.consumers), o.changedHint)
 	}
 	if o.changedHint != "" {
 		app.Notef("%s", o.changedHint)
@@ -155,50 +131,44 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	return nil
 }
 
-// selectRows returns the rows with the numbers seqs or, if seqs is empty, those that match the
-// filter.
-func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (rows []rowStatus, err error) {
-	p := app.NewProgress("found")
-	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
-		row, err := o.read(ctx, seq)
-		if err != nil {
-			return nil, err
-		}
-		rows = append(rows, row)
-		p.Report(int64(len(rows)), 0)
+func (o operation) onlyFailed() bool { return o.failedFlag != nil && *o.failedFlag }
+
+// confirm describes the selected rows, and asks for confirmation.
+func (o operation) confirm(ctx context.Context, app *cli.App, selected *selectedRows) error {
+	o.explainSkipped(app, selected.skipped, "it will not be "+o.participle)
+	if o.failedFlag != nil && selected.healthy.n > 0 {
+		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.", selected.healthy.describe())
 	}
-	for after := int64(0); len(seqs) == 0; {
-		page, err := o.list(ctx, after)
-		if err != nil {
-			return nil, err
-		}
-		if len(page) == 0 {
-			break
-		}
-		rows = append(rows, page...)
-		after = page[len(page)-1].seq
-		p.Report(int64(len(rows)), 0)
+	if o.warning != "" {
+		app.Notef("%s", o.warning)
 	}
-	return rows, nil
+	o.warnOfReused(app, selected.reused)
+	return app.Confirm(ctx, o.action, selected.accepted.describe())
 }
 
-// findUnchanged returns up to limit rows of page that the operation did not change. It rereads the
-// rows, because the stores report only a count (changed). It can miss a row that another process
-// changed concurrently.
-func (o operation) findUnchanged(ctx context.Context, page []rowStatus, changed, limit int) (rows []rowStatus, err error) {
-	for _, before := range page {
-		if len(rows) >= min(len(page)-changed, limit) {
-			break
+// applyPages changes the rows page by page, and reports its progress. It returns the number of changed
+// rows, also after an error, and up to limit unchanged rows.
+func (o operation) applyPages(ctx context.Context, app *cli.App, seqs []int64, limit int) (total int, unchanged []rowStatus, _ error) {
+	pageCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
+	done, p := 0, app.NewProgress(o.participle)
+	for page := range slices.Chunk(seqs, outboxstore.MaxPage) {
+		if err := ctx.Err(); err != nil {
+			return total, nil, err
 		}
-		row, err := o.read(ctx, before.seq)
+		changed, err := o.apply(pageCtx, page...)
+		if total += changed.Changed; err != nil {
+			return total, nil, err
+		}
+		found, err := o.findUnchanged(ctx, page, changed.Changed, limit-len(unchanged))
 		if err != nil {
-			return nil, err
+			return total, nil, err
 		}
-		if changed == 0 || o.accepts(row) || o.removes && row.state != "" {
-			rows = append(rows, row)
-		}
+		unchanged, done = append(unchanged, found...), done+len(page)
+		p.Report(int64(done), int64(len(seqs)))
 	}
-	return rows, nil
+	return total, unchanged, nil
 }
 
 // explain returns a sentence that reports the state of an unchanged row, followed by outcome.
@@ -221,12 +191,22 @@ func (o operation) alreadyDue(row rowStatus) bool {
 
 // reportSkipped explains up to limit rows that the operation does not apply to.
 func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outcome string) {
-	for _, row := range rows[:min(len(rows), limit)] {
+	skipped := skippedRows{limit: limit}
+	for _, row := range rows {
+		skipped.add(row)
+	}
+	o.explainSkipped(app, skipped, outcome)
+}
+
+func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome string) {
+	for _, row := range skipped.first {
 		app.Notef("%s", o.explain(row, outcome))
 	}
-	if len(rows) > limit {
-		app.Notef("Also skipped: %s.", describeRows(rows[limit:]))
+	if skipped.rest.n > 0 {
+		app.Notef("Also skipped: %s.", skipped.rest.describe())
 	}
+	// The hints depend only on the states.
+	rows := slices.Concat(skipped.first, convert(skipped.rest.states, func(state string) rowStatus { return rowStatus{state: state} }))
 	if slices.ContainsFunc(rows, o.alreadyDue) {
 		app.Notef("%s", o.dueHint)
 	}
@@ -275,36 +255,6 @@ func showChanged(app *cli.App, o operation, changed changedJSON) error {
 	})
 }
 
-// describeRows counts rows by state and lists their first numbers, as in "1 scheduled and 2 retrying messages (numbers
-// 4, 7, 9)".
-func describeRows(rows []rowStatus) string {
-	var states, numbers []string
-	counts := map[string]int{}
-	for i, row := range rows {
-		if counts[row.state]++; counts[row.state] == 1 {
-			states = append(states, row.state)
-		}
-		if i < maxListed {
-			numbers = append(numbers, strconv.FormatInt(row.seq, 10))
-		}
-	}
-	for i, state := range states {
-		states[i] = fmt.Sprintf("%d %s", counts[state], state)
-	}
-	format, list := "%s messages (numbers %s)", strings.Join(numbers, ", ")
-	switch {
-	case len(rows) == 1:
-		format = "%s message (number %s)"
-	case len(rows) > maxListed:
-		list += fmt.Sprintf(" and %d more", len(rows)-maxListed)
-	}
-	return fmt.Sprintf(format, strings.Join(states, " and "), list)
-}
-
-func seqsOf(rows []rowStatus) []int64 {
-	return convert(rows, func(row rowStatus) int64 { return row.seq })
-}
-
 // convert returns the result of f for each row.
 func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
 	results := make([]Result, len(rows))
@@ -321,7 +271,8 @@ func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
 }
 
 // selectionHelp ends the help of each bulk operation.
-const selectionHelp = "\n\nSelect the messages by number, with filter flags, or with --all."
+const selectionHelp = "\n\nSelect the messages by number, with filter flags, or with --all. The command changes up to\n" +
+	"1,000 messages at a time. If you interrupt it, it reports how many it has changed, and you can run it again."
 
 // pluralize returns n followed by the plural noun, or by its singular if n is 1.
 func pluralize(n int, noun string) string {

@@ -66,6 +66,7 @@ func outboxOperationCommand(app *cli.App, use, short, long string, newOperation 
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
+			o.pagesByNumber = true
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()

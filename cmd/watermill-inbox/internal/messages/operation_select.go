@@ -1,0 +1,196 @@
+package messages
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+)
+
+// maxReadSingly is the most rows that an operation reads one at a time. It looks for more rows in the
+// pages of its list first.
+const maxReadSingly = 100
+
+// selectedRows summarizes the rows that an operation has selected. It stores only the number of each
+// accepted row, because a filter can match millions.
+type selectedRows struct {
+	asked     int
+	seqs      []int64 // the accepted rows, in ascending order
+	accepted  tally
+	healthy   tally // the accepted rows that have not failed
+	skipped   skippedRows
+	reused    []rowStatus     // the rows that guardsReused applies to
+	consumers map[string]bool // of the accepted rows
+}
+
+// selectRows reads the rows with the numbers seqs or, if seqs is empty, those that match the filter.
+func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*selectedRows, error) {
+	s := &selectedRows{skipped: skippedRows{limit: maxListed}, consumers: map[string]bool{}}
+	p := app.NewProgress("found")
+	if len(seqs) > 0 {
+		s.skipped.limit = len(seqs)
+		return s, o.readNumbered(ctx, seqs, func(row rowStatus) {
+			if o.guardsReused && row.reused && o.accepts(row) {
+				s.reused = append(s.reused, row)
+			}
+			s.add(o, row)
+			p.Report(int64(s.asked), 0)
+		})
+	}
+	for after := int64(0); ; {
+		page, err := o.list(ctx, after)
+		if err != nil || len(page) == 0 {
+			return s, err
+		}
+		for _, row := range page {
+			switch after = row.seq; {
+			case o.onlyFailed() && !row.failed:
+			case o.guardsReused && row.reused:
+				s.reused = append(s.reused, row)
+			default:
+				s.add(o, row)
+			}
+		}
+		p.Report(int64(s.asked), 0)
+	}
+}
+
+func (s *selectedRows) add(o operation, row rowStatus) {
+	s.asked++
+	if !o.accepts(row) {
+		s.skipped.add(row)
+		return
+	}
+	s.seqs, s.consumers[row.consumer] = append(s.seqs, row.seq), true
+	s.accepted.add(row)
+	if !row.failed {
+		s.healthy.add(row)
+	}
+}
+
+// readNumbered calls fn with the status of each distinct row, in order of their numbers.
+func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowStatus)) (err error) {
+	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
+	var page []rowStatus
+	listing := o.pagesByNumber && len(seqs) > maxReadSingly
+	for _, seq := range seqs {
+		for len(page) > 0 && page[0].seq < seq {
+			page = page[1:]
+		}
+		if listing && len(page) == 0 {
+			if page, err = o.list(ctx, seq-1); err != nil {
+				return err
+			}
+			listing = len(page) > 0
+		}
+		if len(page) > 0 && page[0].seq == seq {
+			fn(page[0])
+			continue
+		}
+		row, err := o.read(ctx, seq)
+		if err != nil {
+			return err
+		}
+		fn(row)
+	}
+	return nil
+}
+
+// findUnchanged returns up to limit rows of page that the operation did not change. It rereads the
+// rows, because the stores report only a count (changed). It can miss a row that another process
+// changed concurrently.
+func (o operation) findUnchanged(ctx context.Context, page []int64, changed, limit int) (rows []rowStatus, err error) {
+	limit = min(len(page)-changed, limit)
+	if limit > 0 && changed > 0 && len(page) > maxReadSingly {
+		if page, err = o.stillListed(ctx, page); err != nil {
+			return nil, err
+		}
+	}
+	for _, seq := range page {
+		if len(rows) >= limit {
+			break
+		}
+		row, err := o.read(ctx, seq)
+		if err != nil {
+			return nil, err
+		}
+		if changed == 0 || o.accepts(row) || o.removes && row.state != "" {
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
+}
+
+// stillListed returns the numbers of page that are worth rereading.
+func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64, _ error) {
+	if !o.pagesByNumber {
+		return page[:maxReadSingly], nil
+	}
+	rows, err := o.list(ctx, page[0]-1)
+	for _, row := range rows {
+		if _, selected := slices.BinarySearch(page, row.seq); selected && o.accepts(row) {
+			seqs = append(seqs, row.seq)
+		}
+	}
+	return seqs, err
+}
+
+// skippedRows holds the first rows that an operation does not apply to, and counts the others.
+type skippedRows struct {
+	limit int
+	first []rowStatus
+	rest  tally
+}
+
+func (s *skippedRows) add(row rowStatus) {
+	if len(s.first) < s.limit {
+		s.first = append(s.first, row)
+	} else {
+		s.rest.add(row)
+	}
+}
+
+// tally counts rows by state.
+type tally struct {
+	n       int
+	states  []string // in order of appearance
+	counts  map[string]int
+	numbers []string // of the first rows
+}
+
+func (t *tally) add(row rowStatus) {
+	if t.n++; t.n == 1 {
+		t.counts = map[string]int{}
+	}
+	if t.counts[row.state]++; t.counts[row.state] == 1 {
+		t.states = append(t.states, row.state)
+	}
+	if t.n <= maxListed {
+		t.numbers = append(t.numbers, strconv.FormatInt(row.seq, 10))
+	}
+}
+
+// describe returns a text such as "1 scheduled and 2 retrying messages (numbers 4, 7, 9)".
+func (t *tally) describe() string {
+	states := convert(t.states, func(state string) string { return fmt.Sprintf("%d %s", t.counts[state], state) })
+	format, list := "%s messages (numbers %s)", strings.Join(t.numbers, ", ")
+	switch {
+	case t.n == 1:
+		format = "%s message (number %s)"
+	case t.n > maxListed:
+		list += fmt.Sprintf(" and %d more", t.n-maxListed)
+	}
+	return fmt.Sprintf(format, strings.Join(states, " and "), list)
+}
+
+// describeRows counts rows by state and lists their first numbers.
+func describeRows(rows []rowStatus) string {
+	var t tally
+	for _, row := range rows {
+		t.add(row)
+	}
+	return t.describe()
+}
