@@ -225,10 +225,9 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 	if o.Name == "cancel" {
 		chunk = 1 // each message takes a transaction, so check the time after each
 	}
-	t, _ := tabOf(o.box, o.state)
 	// A retried message that fails again gets a later due time, so the scan can reach it twice.
 	seen := map[int64]bool{}
-	err = c.walk(ctx, o.box, t, o.settled(), func(found []row, end place) (bool, error) {
+	err = c.walk(ctx, o.box, o.source(), o.settled(), func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return seen[r.Seq] })
 		for len(rest) > 0 {
 			passed := rest[:min(len(rest), chunk)]
@@ -238,7 +237,9 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 			all.name(rows)
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
-				seqs[i], seen[r.Seq] = r.Seq, !o.Dead()
+				if seqs[i] = r.Seq; !o.Dead() {
+					seen[r.Seq] = true
+				}
 			}
 			if err := c.applyChunk(ctx, o, &all, seqs, rows); err != nil {
 				return false, err

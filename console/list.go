@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 )
 
 // list returns the handler that lists the messages of b in one state.
@@ -82,8 +83,8 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 	}
 }
 
-// cut reports whether a list of unfinished messages may be incomplete. Among the messages that have
-// an ordering key, such a list scans only the first 10,000. They are sorted by that key.
+// cut reports whether a list of unfinished messages may be incomplete. Without migration 5, such a list
+// scans only the first 10,000 messages that have an ordering key. They are sorted by that key.
 func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
 	if t.most != mostOpen {
 		return false, nil
@@ -91,5 +92,17 @@ func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error
 	known, err := c.sample.now(ctx, c.pace.tabCounts)
 	return slices.ContainsFunc(known.standings, func(s standing) bool {
 		return s.Cut && (s.Consumer == "") == (b == c.out) && (f.Consumer == "" || f.Consumer == s.Consumer)
-	}), err
+	}) && !b.listsByIndex(ctx), err
+}
+
+// listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5.
+func (b *box) listsByIndex(ctx context.Context) bool {
+	if b.sql[b.name+"_open"+queryplan.IndexedSuffix] == "" {
+		return false
+	}
+	indexed, err := b.planner.Indexed(ctx)
+	if errors.Is(err, errors.ErrUnsupported) { // the driver needs a transaction
+		return !b.planner.LacksIndexes(ctx)
+	}
+	return indexed
 }

@@ -122,6 +122,10 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 	if err == nil {
 		err = f.fits(tab{Label: "Failures", filters: "consumer topic from to"})
 	}
+	number := 1
+	if err == nil {
+		number, err = parsePageNumber(r.URL.Query().Get("page"))
+	}
 	if err != nil {
 		c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 		return
@@ -137,7 +141,10 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 		c.failed(ctx, w, r, a, err)
 		return
 	}
-	c.show(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": found.all(), "Late": false})
+	all := found.all()
+	p := groupPageOf(number, len(all.Groups))
+	all.Groups = all.Groups[p.First-1 : p.Last]
+	c.show(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": all, "Late": false, "Page": p})
 }
 
 // searched limits a search by idempotency key. If no deduplication record has the key, the search

@@ -111,8 +111,8 @@ UNION ALL
 ORDER BY at DESC, seq DESC;
 
 -- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
--- the index on the due time. In each queue, it examines at most 10,000 messages with an ordering
--- key and 10,000 running messages without one.
+-- the index on the due time. In each queue, it examines at most 10,000 running messages with an
+-- ordering key, and as many without. Without migration 5, the first limit includes unclaimed messages.
 --
 -- Returns the columns of inbox_finished, with the due time instead of the finish time. A retrying
 -- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
@@ -122,19 +122,46 @@ ORDER BY at DESC, seq DESC;
 -- are not yet due and false for due messages, $6 and $7 cursor (time and sequence number), $8 scan
 -- limit, $9 name suffix of retry queues, or '' to skip them.
 -- name: inbox_open
+{inbox_open (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
+             WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)};
+
+-- name: inbox_open_indexed
+{inbox_open {keyed_page SELECT s.consumer, {open_columns} FROM inbox_stored AS s WHERE s.consumer = k.consumer AND s.state = $1::text AND {open_keyed s}}};
+
+-- part: open_columns
+s.seq, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until
+
+-- The next $8 unclaimed rows, or up to 10,000 running rows, of those that the query {1} selects from
+-- the index inbox_stored_keyed or outbox_messages_keyed. These indexes lack the sequence number, so the
+-- rows that have the page's last due time are all read and sorted.
+-- part: keyed_page
+(SELECT * FROM ({1} AND {keyed_rest} AND {free_at s} <= (SELECT max(due_at) FROM ({1} AND {keyed_rest} ORDER BY {free_at s} LIMIT $8::int) AS page)
+                ORDER BY {free_at s} OFFSET 0) AS tied
+         ORDER BY due_at, seq LIMIT $8::int)
+        UNION ALL
+        ({1} AND $1::text = 'leased' ORDER BY {free_at s} LIMIT 10000)
+
+-- Whether the row s is unclaimed, follows the cursor, and is due or not due as $5 asks.
+-- part: keyed_rest
+$1::text <> 'leased'
+  AND {free_at s} >= greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN statement_timestamp() + interval '1 microsecond' END)
+  AND {free_at s} <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
+  AND ((least(s.due_at, '9999-12-31 23:59:59.999999'), s.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)) IS TRUE
+
+-- The body of inbox_open. {1} selects rows with an ordering key.
+-- part: inbox_open
 WITH looked AS MATERIALIZED (
     SELECT o.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
-        (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
+        (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
          WHERE s.consumer = k.consumer AND $1::text = 'accepted' AND s.state = 'accepted' AND s.ordering_key IS NULL
            AND (s.due_at, s.seq) > (greatest('epoch'::timestamptz + $6::bigint * interval '1 microsecond', CASE WHEN $5::boolean THEN statement_timestamp() END), $7::bigint)
            AND s.due_at <= CASE WHEN $5::boolean THEN 'infinity' ELSE statement_timestamp() END
          ORDER BY s.due_at, s.seq LIMIT $8::int)
         UNION ALL
-        (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
+        (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
          WHERE s.consumer = k.consumer AND $1::text = 'leased' AND s.state = 'leased' AND s.ordering_key IS NULL ORDER BY s.lease_until, s.seq LIMIT 10000)
         UNION ALL
-        (SELECT s.seq, s.consumer, s.topic, s.message_id, s.state, s.rejections, s.last_error, s.due_at, s.lease_until FROM inbox_stored AS s
-         WHERE s.consumer = k.consumer AND s.state IN ('accepted', 'leased') AND s.ordering_key IS NOT NULL ORDER BY s.ordering_key, s.seq LIMIT 10000)
+        {1}
     ) AS o
     WHERE ($2::text = '' OR k.consumer IN ($2::text, $2::text || $9::text)) AND ($9::text <> '' OR NOT ({is_retry_queue k.consumer}))
       AND o.state = $1::text AND (o.state = 'leased' OR (o.due_at > statement_timestamp()) = $5::boolean)
@@ -152,7 +179,7 @@ WHERE ($3::text = '' OR o.topic = $3::text) AND ($4::text = '' OR strpos(o.last_
 UNION ALL
 (SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
-ORDER BY at, seq;
+ORDER BY at, seq
 
 -- Sorts those rows of rest whose time {1} is among the newest. PostgreSQL 12 would otherwise sort all
 -- rows to break the ties.
@@ -233,6 +260,14 @@ UNION ALL
 ORDER BY at DESC, seq DESC;
 
 -- name: outbox_open
+{outbox_open (SELECT {open_columns} FROM outbox_messages AS s
+              WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 10000)};
+
+-- name: outbox_open_indexed
+{outbox_open {keyed_page SELECT {open_columns} FROM outbox_messages AS s WHERE s.state = $1::text AND {open_keyed s}}};
+
+-- The body of outbox_open. {1} selects rows with an ordering key.
+-- part: outbox_open
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
@@ -244,8 +279,7 @@ WITH looked AS MATERIALIZED (
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
          WHERE $1::text = 'leased' AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 10000)
         UNION ALL
-        (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until FROM outbox_messages
-         WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT 10000)
+        {1}
     ) AS o
     WHERE o.state = $1::text AND (o.state = 'leased' OR (o.due_at > statement_timestamp()) = $5::boolean)
       AND (least(o.due_at, '9999-12-31 23:59:59.999999'), o.seq) > ('epoch'::timestamptz + $6::bigint * interval '1 microsecond', $7::bigint)
@@ -258,7 +292,7 @@ WHERE $2::text = '' AND ($3::text = '' OR o.topic = $3::text) AND ($4::text = ''
 UNION ALL
 (SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, NULL
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
-ORDER BY at, seq;
+ORDER BY at, seq
 
 -- name: outbox_row
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),

@@ -1,0 +1,38 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// groupPage is one page of the failure groups.
+type groupPage struct {
+	First, Last, Total int    // First and Last are positions, counting from 1
+	Previous, Next     string // page numbers, or empty
+}
+
+// parsePageNumber parses the parameter "page", which defaults to 1.
+func parsePageNumber(text string) (int, error) {
+	number, err := strconv.Atoi(cmp.Or(text, "1"))
+	if err != nil || number < 1 {
+		return 0, fmt.Errorf("the page is %q; use a number from 1", inbox.Clean(text, 32))
+	}
+	return number, nil
+}
+
+// groupPageOf returns a page of total groups. A number after the last page selects that page, because
+// groups disappear while an operator works through them.
+func groupPageOf(number, total int) groupPage {
+	number = min(number, max(1, (total+pageSize-1)/pageSize))
+	p := groupPage{First: (number-1)*pageSize + 1, Last: min(number*pageSize, total), Total: total}
+	if number > 1 {
+		p.Previous = strconv.Itoa(number - 1)
+	}
+	if p.Last < total {
+		p.Next = strconv.Itoa(number + 1)
+	}
+	return p
+}

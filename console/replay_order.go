@@ -1,0 +1,56 @@
+package console
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// byNumber is the part of a cursor that continues [order.deadByNumber].
+const byNumber = 1
+
+// source returns the list that an action on all matching messages scans. A replayed message goes to the
+// end of its ordering key, so a replay cannot use the dead list, which starts with the newest message.
+func (o order) source() tab {
+	t, _ := tabOf(o.box, o.state)
+	if o.Name == "replay" {
+		t.most = outboxstore.MaxPage
+		t.look = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+			return o.deadByNumber(ctx, c, b, f, rows)
+		}
+	}
+	return t
+}
+
+// deadByNumber scans the dead messages in order of their numbers.
+func (o order) deadByNumber(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end place, err error) {
+	var after int64
+	if f.after.part == byNumber { // another cursor is from an earlier release
+		after = f.after.seq
+	}
+	age := max(0, o.filter.older+time.Since(o.At)) // see settled
+	if b == c.in {
+		var page []inboxstore.DeadRow
+		page, err = c.cfg.Inbox.ListDead(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic, Error: f.part(), Age: age, After: after, Limit: rows})
+		for _, r := range page {
+			found = append(found, deadRow(r.Seq, r.Consumer, r.Envelope, r.LastError, r.DiedAt))
+		}
+	} else {
+		var page []outboxstore.Row
+		page, err = c.cfg.Outbox.List(ctx, outboxstore.Filter{State: outboxstore.Dead, Topic: f.Topic, Error: f.part(), Age: age, After: after, Limit: rows})
+		for _, r := range page {
+			found = append(found, deadRow(r.Seq, "", r.Envelope, r.LastError, r.FinishedAt))
+		}
+	}
+	if len(found) == rows {
+		// An earlier release continues at the cursor's time, so that time must be within the range.
+		end = place{at: f.period.top(), seq: found[rows-1].Seq, part: byNumber}
+	}
+	return f.period.within(found), end, err
+}
+
+func deadRow(seq int64, consumer string, e outboxstore.Envelope, lastError string, diedAt time.Time) row {
+	return row{Seq: seq, Queue: consumer, Topic: e.Topic, MessageID: e.Message.UUID, State: "dead", LastError: lastError, At: diedAt}
+}
