@@ -83,7 +83,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	}
 	selected, err := selectRows(ctx, app, o, seqs)
 	if err != nil {
-		return fmt.Errorf("nothing was %s: %w", o.participle, err)
+		return fmt.Errorf("nothing was %s: %w", o.participle, cmp.Or(ctx.Err(), err)) // an interrupt also causes driver errors
 	}
 	total := changedJSON{Asked: selected.asked}
 	if len(seqs) == 0 {
