@@ -46,6 +46,7 @@ type Dialect struct {
 	//   - state.sql: recognizing blocked messages, and listing inbox messages in any state
 	//   - failures.sql: grouping similar failures
 	//   - edit.sql: editing dead messages before a replay or requeue
+	//   - bulk.sql: replaying or giving up a page of inbox messages with a few statements
 	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
 	//   - poll.sql: the poll that inbox subscriptions share
 	//   - backlog.sql: counting the stored messages of all consumers in one statement

@@ -119,6 +119,11 @@ var known = map[string]contents{
 		// written for earlier releases lack it.
 		optional: []string{"retry_exists", "find_copies", "list_copies"},
 	},
+	// Without bulk.sql, a replay or give-up runs the statements of lifecycle.sql for each message.
+	"bulk.sql": {
+		mayLack:  true,
+		required: "lock_records find_records begin_records unstage_records unpostpone_records bury_records requeue_records forget_records",
+	},
 	"parts.sql":    {mayLack: true}, // has no statements
 	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},
 	// The first two statements change planner settings (Postgres). has_indexes enables the statements

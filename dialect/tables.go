@@ -29,6 +29,7 @@ package dialect
 //
 //	inserted by
 //		batch.sql: begin_batch, begin_batch_keyless (postgres)
+//		bulk.sql: begin_records, requeue_records (mysql)
 //		consumer.sql: name_consumer
 //		dead.sql: replay_ledger
 //		inbox.sql: begin, begin_keyless (mysql)
@@ -38,6 +39,7 @@ package dialect
 //	read or changed by
 //		backlog.sql: count_queues, count_queues_indexed
 //		batch.sql: begin_batch (mysql), find_batch, find_batch_first
+//		bulk.sql: begin_records (mysql), find_records, requeue_records, unstage_records
 //		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview, inbox_overview_indexed (mysql)
 //		consumer.sql: find_former, has_former
 //		database.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql), notices (postgres), tables (postgres), warnings (postgres)
@@ -67,7 +69,8 @@ package dialect
 //	read or changed by
 //		attempts.sql: lock_leased
 //		backlog.sql: count_queues, count_queues_indexed, first_keyed, first_keyed_indexed
-//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (mysql), inbox_overview, inbox_overview_indexed (mysql), inbox_previews, inbox_row
+//		bulk.sql: begin_records, bury_records, find_records, forget_records, lock_records, requeue_records, unpostpone_records, unstage_records
+//		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (postgres, mysql), inbox_overview, inbox_overview_indexed (mysql), inbox_previews, inbox_row
 //		console_marks.sql: available (postgres), handled_marks, inbox_marks
 //		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres, mysql)
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, list_dead_indexed, purge_rest (sqlite3, mysql), replay, replay_failures, replay_ledger
@@ -93,7 +96,8 @@ package dialect
 //	inserted by
 //		dead.sql: fail
 //	read or changed by
-//		console.sql: inbox_delayed, inbox_failed, inbox_open, inbox_open_indexed (mysql)
+//		bulk.sql: forget_records
+//		console.sql: inbox_delayed, inbox_failed, inbox_open, inbox_open_indexed (postgres, mysql)
 //		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures (sqlite3), purge_rest (mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
 //		failures.sql: extend_grace, failing_errors

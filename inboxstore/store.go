@@ -243,7 +243,7 @@ func lockTimeout(d time.Duration) string { return strconv.FormatInt(d.Millisecon
 // files lists the SQL files that the store loads from a dialect.
 var files = []string{
 	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
-	"lifecycle.sql", "poll.sql", "backlog.sql",
+	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql",
 }
 
 // load merges the statements of a dialect's files into one set. It returns all problems joined in

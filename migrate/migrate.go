@@ -18,7 +18,8 @@
 //     reads each table once per index.
 //  6. Adds inbox_schema_routers for heartbeats.
 //  7. Adds outbox_messages_unclassified, which counts unclassified publish errors separately.
-//  8. Adds inbox_schema_reports and outbox_messages_errors, from which the console reads incidents.
+//  8. Adds inbox_schema_reports and outbox_messages_errors, from which the console reads incidents,
+//     and inbox_stored_expiries, which counts expired leases.
 //
 // The tables of migrations 3, 4 and 6 to 8 start empty, and are optional. A service that lacks them, or
 // lacks privileges on them, runs without their features and gains them without a restart. With custom

@@ -52,7 +52,7 @@ func markLogged(next message.HandlerFunc) message.HandlerFunc {
 			return produced, nil
 		}
 		if d := delivery.In(ctx); d != nil && d.FailureLogged.Load() {
-			err = logline.Logged{Err: err}
+			err = logline.MarkLogged(err)
 		}
 		return produced, err
 	}

@@ -170,17 +170,16 @@ func (r *repeats) summarize(g *group) {
 // watermillNack is the line that Watermill's router logs before it nacks a failed delivery.
 const watermillNack = "Handler returned error"
 
-// Logged marks an error whose delivery has already been logged as failed. If it reaches Watermill's
+// MarkLogged marks an error whose delivery has already been logged as failed. If it reaches Watermill's
 // router, the router's own line is logged at debug level.
-type Logged struct{ Err error }
+func MarkLogged(err error) error { return loggedError{err} }
 
-func (l Logged) Error() string { return l.Err.Error() }
+type loggedError struct{ error }
 
-// Unwrap returns the marked error.
-func (l Logged) Unwrap() error { return l.Err }
+func (l loggedError) Unwrap() error { return l.error }
 
 func logNack(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-	if errors.As(err, new(Logged)) {
+	if errors.As(err, new(loggedError)) {
 		logAsDebug(logger, watermillNack, err, fields)
 	} else {
 		logRepeating(logger, watermillNack, err, fields)

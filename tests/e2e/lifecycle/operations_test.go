@@ -202,7 +202,8 @@ func oneOrAll(t *rapid.T, all rows) rows {
 func (m *machine) change(name string, selected rows, method func(context.Context, ...int64) (inboxstore.Changed, error)) call {
 	m.logf("%s %v", name, selected)
 	return func() error {
-		_, err := method(m.ctx, selected.seqs()...)
+		// No row has the number 0. It makes the store use its statements for a page even for one message.
+		_, err := method(m.ctx, append(selected.seqs(), 0)...)
 		return err
 	}
 }

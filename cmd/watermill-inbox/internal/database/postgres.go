@@ -71,6 +71,7 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	if !strings.Contains(dsn, "connect_timeout") {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, connectTimeout)
 	}
+	cfg.BinaryParameters = true // saves a round trip for each statement that has arguments
 	connector, err := pq.NewConnectorConfig(cfg)
 	return postgresAddress(connector), err
 }
