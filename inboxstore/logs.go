@@ -48,7 +48,7 @@ var (
 	// The field "seq" names the first of the messages.
 	logLeasesExpired = logline.Info{
 		Event:   "stored_leases_expired",
-		Message: "Messages back off after an expired lease",
+		Message: "Leases expired; the messages back off",
 		Detail:  "Their deliveries did not finish, probably because a process crashed.",
 		Remedy:  "If this repeats, run watermill-inbox failures to find the message.",
 	}

@@ -154,11 +154,13 @@ func latestFailures(failing, expired []fingerprint.Failure) []fingerprint.Failur
 	}
 	all, seen := slices.Concat(expired, failing), map[[2]string]bool{}
 	slices.SortStableFunc(all, func(a, b fingerprint.Failure) int { return b.Last.Compare(a.Last) })
-	return slices.DeleteFunc(all, func(f fingerprint.Failure) bool {
-		key := [2]string{f.Consumer, f.MessageID}
-		defer func() { seen[key] = true }()
-		return seen[key]
-	})
+	var latest []fingerprint.Failure
+	for _, f := range all {
+		if key := [2]string{f.Consumer, f.MessageID}; !seen[key] {
+			latest, seen[key] = append(latest, f), true
+		}
+	}
+	return latest
 }
 
 // inGroup returns one page of messages from list. If f.Group is set, it keeps only messages whose

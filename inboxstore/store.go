@@ -290,6 +290,6 @@ func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 		grace:   optional.New(work, "failures.sql"),
 		sweeper: new(optional.Sweeper),
 
-		expiries: &expiries{table: optional.New(work, "expiries.sql")},
+		expiries: newExpiries(work),
 	}
 }

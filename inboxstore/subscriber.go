@@ -109,7 +109,8 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	var running sync.WaitGroup
 	paused := pausesOf(s.store, routerPauses)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, s.backingOff(name, queue), retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
+		d.expiries = d.source.backOffExpired(name, s.cfg)
 		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
 		cfg := s.cfg.forwarder()
 		if name != consumer {

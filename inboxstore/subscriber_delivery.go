@@ -31,6 +31,7 @@ type deliveries struct {
 	consumer    string
 	queue       string // the consumer's own queue or its retry queue
 	source      *source
+	expiries    *expiries       // nil for a Memory
 	timeout     time.Duration   // SubscriberConfig.HandleTimeout, for accepted messages
 	ending      context.Context // canceled when the subscription ends
 	overdue     <-chan struct{} // closed when the router stops waiting for handlers
@@ -73,14 +74,16 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if !held.retry {
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
-	select {
-	case d.workerSlots <- struct{}{}:
-		defer func() { <-d.workerSlots }()
-	case <-d.ending.Done():
-		return errEnding
-	case <-ctx.Done():
-		return ctx.Err()
+	if state.Stored.ExpiredLeases = d.expiries.count(ctx, row); state.Stored.ExpiredLeases > 0 {
+		if err := d.acquire(ctx, d.expiries.alone); err != nil {
+			return err
+		}
+		defer func() { <-d.expiries.alone }()
 	}
+	if err := d.acquire(ctx, d.workerSlots); err != nil {
+		return err
+	}
+	defer func() { <-d.workerSlots }()
 	if d.pauses.Paused(ctx, d.consumer) {
 		return errPaused
 	}
@@ -131,13 +134,25 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	return outboxstore.Rejected(errNacked)
 }
 
+// acquire waits for a place in slots, which the caller must free.
+func (d *deliveries) acquire(ctx context.Context, slots chan<- struct{}) error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-d.ending.Done():
+		return errEnding
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // prepare restores msg to the form in which it was stored, and sets its delivery context.
 func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed) (*claim, *delivery.Delivery) {
 	e, origin := row.Envelope, rowformat.Decode(d.queue, msg)
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
 	held := &claim{
 		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
-		failedBefore: row.Rejections > 0, acked: msg.Acked(),
+		failedBefore: row.Rejections > 0, mayHaveCrashed: unexplainedClaims(row) > 0, acked: msg.Acked(),
 	}
 	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
 		key.Claim = held
@@ -149,9 +164,6 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		Stored:   &delivery.Stored{Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1},
 	}
 	held.state, state.Stored.OnlyWaited, state.Stored.Failed = state, held.onlyWaited, held.failedBefore
-	if row.Attempt > delivery.MinExpiredLeases {
-		state.Stored.ExpiredLeases = func(limit int) int { return held.expiredLeases(row.Attempt, limit) }
-	}
 	d.source.hold(held)
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
@@ -264,9 +276,10 @@ type starter interface {
 	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
 }
 
-// start records the start of a delivery, unless the handler's middlewares do that.
+// start records the start of a delivery, unless the handler's middlewares do that. Their record
+// does not survive a crash, so it is not enough for a message that may have caused one.
 func (d *deliveries) start(ctx context.Context, held *claim) error {
-	if d.fenced.Load() {
+	if d.fenced.Load() && !held.mayHaveCrashed {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -279,7 +292,7 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 	case <-ctx.Done():
 		return errEnding
 	}
-	if d.fenced.Load() {
+	if d.fenced.Load() && !held.mayHaveCrashed {
 		return nil
 	}
 	switch current, err := held.store.lifecycle().(starter).start(ctx, held); {

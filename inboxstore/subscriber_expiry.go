@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -22,107 +21,153 @@ import (
 // A message that crashes its process records no failure, and leaves only an expired lease. This file
 // counts those leases and makes the message back off. middleware.Attempts enforces the limit.
 //
-// The count is separate from the message's attempts, because a crash also ends the leases of healthy
-// messages. A Memory needs no count, because it does not survive a crash.
+// A crash also ends the leases of healthy messages. Three rules keep them from becoming dead:
+//   - The count is separate from the message's attempts.
+//   - A lease counts only if its delivery may have started.
+//   - Messages with [aloneAfter] expired leases run one at a time.
+//
+// A Memory needs no count, because it does not survive a crash.
 
-// expiries is the table of the counts. Without it, a message is delivered as soon as its lease has expired.
+// aloneAfter is the count from which a message does not run together with other such messages.
+const aloneAfter = 3
+
+// expiries holds the counts. Without their table, a message is delivered as soon as its lease has expired.
 type expiries struct {
 	table   *optional.Feature
 	sweeper optional.Sweeper
+	alone   chan struct{} // full while a message with aloneAfter expired leases runs
+}
+
+func newExpiries(work *uow.UnitOfWork) *expiries {
+	return &expiries{table: optional.New(work, "expiries.sql"), alone: make(chan struct{}, 1)}
+}
+
+// unexplainedClaims returns how many earlier claims of a row did not end in a failure. It is never
+// less than the row's count, because the claim that counts an expired lease is among them.
+func unexplainedClaims(row outboxstore.Claimed) int { return row.Attempt - 1 - row.Rejections }
+
+// count returns the expired leases of a row, or 0 if they are fewer than aloneAfter. After an error,
+// the message gets another delivery. e may be nil.
+func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
+	if e == nil || unexplainedClaims(row) < aloneAfter {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(uow.Detach(ctx), settleTimeout)
+	defer cancel()
+	err := e.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		counts, err := readExpiries(ctx, tx, row.Lease.Seq)
+		n = counts[row.Lease.Seq]
+		return err
+	}, uow.ReadOnly())
+	if err != nil || n < aloneAfter {
+		return 0
+	}
+	return n
+}
+
+// purge deletes the counts of finished messages; see [optional.Sweeper.Sweep].
+func (e *expiries) purge(ctx context.Context, chunk int, last bool) error {
+	return e.sweeper.Sweep(ctx, e.table, chunk, last)
 }
 
 // expiryBackoff is a queue whose messages back off after an expired lease.
 type expiryBackoff struct {
 	outboxstore.Source
-	store acceptor
-	table *optional.Feature
-	name  string
-	cfg   SubscriberConfig
+	*expiries
+	source *source // wraps this queue
+	name   string
+	cfg    SubscriberConfig
 }
 
-// backingOff wraps the named queue in an [expiryBackoff], unless it is in memory.
-func (s *Subscriber) backingOff(name string, queue outboxstore.Source) outboxstore.Source {
+// backOffExpired makes the messages of the named queue back off. It returns nil for a Memory.
+func (s *source) backOffExpired(name string, cfg SubscriberConfig) *expiries {
 	store, ok := s.store.lifecycle().(*Store)
 	if !ok {
-		return queue
+		return nil
 	}
-	return &expiryBackoff{Source: queue, store: s.store, table: store.optional.expiries.table, name: name, cfg: s.cfg}
+	s.Source = &expiryBackoff{Source: s.Source, expiries: store.optional.expiries, source: s, name: name, cfg: cfg}
+	return store.optional.expiries
 }
 
 // Claim leases due messages, and returns those that need no backoff.
 func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	var expired []int64
+	started := map[int64]bool{} // has the rows whose lease has expired
 	ctx, opts := storage.TakeOptions(ctx)
-	opts.Expired = func(seq int64) { expired = append(expired, seq) }
+	opts.Expired = func(seq int64, recorded bool) { started[seq] = recorded }
 	rows, err := q.Source.Claim(storage.WithOptions(ctx, opts), request)
-	if len(expired) == 0 {
+	if len(started) == 0 {
 		return rows, err
 	}
-	ready, failed := divideByExpiry(rows, expired)
-	if len(failed) == 0 {
+	ready, crashed, blocked := q.divide(rows, started)
+	if len(crashed) == 0 {
 		return rows, err
 	}
 	consumer := rowformat.Consumer(q.name)
-	if backoffErr := q.backOff(ctx, failed); backoffErr != nil {
+	if backoffErr := q.backOff(ctx, crashed); backoffErr != nil {
 		if !errors.Is(backoffErr, errors.ErrUnsupported) {
 			logExpiryNotRecorded.Log(q.cfg.Logger, backoffErr, watermill.LogFields{"consumer": consumer})
 		}
 		// The backoff may have committed. The delivery is safe nevertheless, because it checks its lease.
 		return rows, err
 	}
-	logLeasesExpired.Log(q.cfg.Logger, watermill.LogFields{"consumer": consumer, "messages": len(failed), "seq": failed[0].row.Lease.Seq})
-	q.schedule(ctx, failed)
-	wakeConsumer(q.store, consumer) // the caller would take the short result for an empty queue
+	logLeasesExpired.Log(q.cfg.Logger, watermill.LogFields{"consumer": consumer, "messages": len(crashed), "seq": crashed[0].Lease.Seq})
+	if len(blocked) > 0 {
+		_, _ = q.Release(ctx, blocked) // after an error, these leases expire
+	}
+	wakeConsumer(q.source.store, consumer) // the caller would take the short result for an empty queue
 	return ready, err
 }
 
-// An expiry is a row whose lease has expired, with the later rows of its ordering key. Their expired
-// leases do not count, because they wait for that row.
-type expiry struct {
-	row   outboxstore.Claimed
-	later []outboxstore.Lease
-	delay time.Duration // set by backOff
-}
-
-// divideByExpiry separates the rows that must back off. An ordering key backs off if its first row has expired.
-func divideByExpiry(rows []outboxstore.Claimed, expired []int64) (ready []outboxstore.Claimed, failed []*expiry) {
-	slices.Sort(expired)
-	byKey := map[string]*expiry{} // nil if the key's first row is ready
+// divide separates the rows that may have been running during a crash, and the later rows of their
+// ordering keys.
+//
+// Only one row of a key was running. An accepted message is finished in its handler's transaction, so
+// that row is the first. A retry is deleted only after its ack, so that row is the last that has started.
+func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]bool) (ready, crashed []outboxstore.Claimed, blocked []outboxstore.Release) {
+	retries := rowformat.IsRetryQueue(q.name)
+	mayHaveRun := func(row outboxstore.Claimed) bool {
+		recorded, expired := started[row.Lease.Seq]
+		unrecorded := expired && !retries && unexplainedClaims(row) <= 1 // see deliveries.start
+		// A handler that fails after its lease has expired unlocks the row before it stores its failure.
+		return (recorded || unrecorded) && !q.source.delivers(row.Lease.Seq)
+	}
+	running, seen := map[string]int64{}, map[string]bool{} // by ordering key
 	for _, row := range rows {
-		key := row.Envelope.OrderingKey
-		first, follows := byKey[key]
-		_, hasExpired := slices.BinarySearch(expired, row.Lease.Seq)
-		switch {
-		case first != nil:
-			first.later = append(first.later, row.Lease)
-		case hasExpired && !follows:
-			first = &expiry{row: row}
-			failed = append(failed, first)
+		if key := row.Envelope.OrderingKey; key != "" {
+			if (retries || !seen[key]) && mayHaveRun(row) {
+				running[key] = row.Lease.Seq
+			}
+			seen[key] = true
+		}
+	}
+	for _, row := range rows {
+		switch seq, waits := running[row.Envelope.OrderingKey]; {
+		case waits && row.Lease.Seq > seq:
+			blocked = append(blocked, outboxstore.Release{Lease: row.Lease})
+		case waits && row.Lease.Seq == seq, row.Envelope.OrderingKey == "" && mayHaveRun(row):
+			crashed = append(crashed, row)
 		default:
 			ready = append(ready, row)
 		}
-		if key != "" {
-			byKey[key] = first
-		}
 	}
-	return ready, failed
+	return ready, crashed, blocked
 }
 
 // backOff counts an expired lease for each row, and ends the new leases with a delay.
-func (q *expiryBackoff) backOff(ctx context.Context, failed []*expiry) error {
+func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed) error {
 	type backoff struct {
 		Seq     int64  `json:"seq"`
 		Receipt string `json:"receipt"`
 		Delay   int64  `json:"delay"`
 		Error   string `json:"error"`
 	}
-	seqs, list := make([]int64, len(failed)), make([]backoff, len(failed))
-	for i, e := range failed {
-		seqs[i] = e.row.Lease.Seq
+	seqs, list := make([]int64, len(rows)), make([]backoff, len(rows))
+	for i, row := range rows {
+		seqs[i] = row.Lease.Seq
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), settleTimeout)
 	defer cancel()
-	return q.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+	err := q.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if _, err := tx.Exec(ctx, "add", seqList(seqs...)); err != nil {
 			return err
 		}
@@ -130,42 +175,26 @@ func (q *expiryBackoff) backOff(ctx context.Context, failed []*expiry) error {
 		if err != nil {
 			return err
 		}
-		for i, e := range failed {
-			n := max(1, min(counts[seqs[i]], e.row.Attempt-1)) // a higher count belongs to an earlier row with this number
-			e.delay = q.delay(n)
-			list[i] = backoff{seqs[i], e.row.Lease.Receipt, e.delay.Microseconds(), delivery.ExpiredLeasesError(n).Error()}
+		for i, row := range rows {
+			n := max(1, counts[seqs[i]])
+			list[i] = backoff{seqs[i], row.Lease.Receipt, q.delay(n).Microseconds(), delivery.ExpiredLeasesError(n).Error()}
 		}
 		text, _ := json.Marshal(list) // cannot fail for strings and integers
 		_, err = tx.Exec(ctx, "back_off", string(text))
 		return err
 	}, uow.At(sql.LevelReadCommitted))
-}
-
-// schedule releases the later rows of each ordering key, and wakes the subscribers when a row is due.
-//
-// The later rows become due one after another. A retry is deleted only after its ack, so the first
-// rows may be processed already. Claimed together again, they would hide the row that causes the crash.
-func (q *expiryBackoff) schedule(ctx context.Context, failed []*expiry) {
-	var releases []outboxstore.Release
-	var delays []time.Duration
-	for _, e := range failed {
-		delays = append(delays, e.delay)
-		for i, lease := range e.later {
-			delay := e.delay + time.Duration(i+1)*min(q.cfg.MinRetry, time.Second)/10
-			releases, delays = append(releases, outboxstore.Release{Lease: lease, Delay: delay}), append(delays, delay)
-		}
+	if err != nil {
+		return err
 	}
-	if len(releases) > 0 {
-		_, _ = q.Release(ctx, releases) // after an error, these leases expire
-	}
-	alarms := alarmsOf(q.store, rowformat.Consumer(q.name))
+	alarms := alarmsOf(q.source.store, rowformat.Consumer(q.name))
 	alarm := alarms.accepted
 	if rowformat.IsRetryQueue(q.name) {
 		alarm = alarms.retries
 	}
-	for _, delay := range delays {
-		alarm.add(delay + time.Millisecond) // the database's clock may be coarser
+	for _, b := range list {
+		alarm.add(microseconds(b.Delay) + time.Millisecond) // the database's clock may be coarser
 	}
+	return nil
 }
 
 // delay returns the backoff after n expired leases. Its range is wide, so that the messages of one crash
@@ -188,29 +217,4 @@ func readExpiries(ctx context.Context, tx optional.Tx, seqs ...int64) (map[int64
 		counts[seq] = n
 		return err
 	})
-}
-
-// expiredLeases implements [delivery.Stored.ExpiredLeases]. claims includes the current claim. After an
-// error, the message gets another delivery.
-func (c *claim) expiredLeases(claims, limit int) (n int) {
-	store, ok := c.store.lifecycle().(*Store)
-	if !ok || claims <= limit {
-		return 0
-	}
-	ctx, cancel := context.WithTimeout(uow.Detach(c.state), settleTimeout)
-	defer cancel()
-	err := store.optional.expiries.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		counts, err := readExpiries(ctx, tx, c.lease.Seq)
-		n = counts[c.lease.Seq]
-		return err
-	}, uow.ReadOnly())
-	if err != nil || n < limit {
-		return 0
-	}
-	return n
-}
-
-// purge deletes the counts of finished messages; see [optional.Sweeper.Sweep].
-func (e *expiries) purge(ctx context.Context, chunk int, last bool) error {
-	return e.sweeper.Sweep(ctx, e.table, chunk, last)
 }

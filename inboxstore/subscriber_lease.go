@@ -20,15 +20,16 @@ import (
 // claim holds a subscriber's lease on a row of inbox_stored, and the state of that delivery. For a
 // message that Accept stored, it is also the value of inbox.Key.Claim.
 type claim struct {
-	lease        outboxstore.Lease
-	store        acceptor
-	key          inbox.Key
-	acked        <-chan struct{}
-	state        *delivery.Delivery
-	obsolete     atomic.Bool // see [claim.isObsolete]
-	retry        bool        // the row is in the retry queue
-	ordered      bool        // the row has an ordering key
-	failedBefore bool        // an earlier delivery has failed
+	lease          outboxstore.Lease
+	store          acceptor
+	key            inbox.Key
+	acked          <-chan struct{}
+	state          *delivery.Delivery
+	obsolete       atomic.Bool // see [claim.isObsolete]
+	retry          bool        // the row is in the retry queue
+	ordered        bool        // the row has an ordering key
+	failedBefore   bool        // an earlier delivery has failed
+	mayHaveCrashed bool        // an earlier claim has ended without a failure
 
 	readHistory sync.Once // sets neverFailed and historyErr
 	neverFailed bool

@@ -46,6 +46,18 @@ func (s *source) claim(l outboxstore.Lease) *claim {
 	return s.claims[l]
 }
 
+// delivers reports whether a delivery of the row is in progress, under any lease.
+func (s *source) delivers(seq int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for lease := range s.claims {
+		if lease.Seq == seq {
+			return true
+		}
+	}
+	return false
+}
+
 // writeBack calls fn to store the delivery results in list, leaving out messages that are already
 // stored as processed, retrying or dead. Unless fn fails with an error other than a lost lease, it
 // then removes all of the list's leases from s.claims.

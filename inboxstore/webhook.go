@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -83,6 +84,7 @@ func (c *WebhookConfig) prepare() error {
 	if c.Logger == nil {
 		c.Logger = watermill.NopLogger{}
 	}
+	c.Logger = logline.Summarizing(c.Logger)
 	var errs []error
 	fault := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("inboxstore: WebhookConfig."+format, args...))
@@ -217,7 +219,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		respond(w, http.StatusBadRequest, err.Error())
 		return
 	case err != nil:
-		logWebhookAcceptFailed.Log(h.cfg.Logger, err, fields)
+		logWebhookAcceptFailed.LogRepeating(h.cfg.Logger, err, fields)
 		w.Header().Set("Retry-After", strconv.Itoa(int(h.cfg.RetryAfter.Seconds())))
 		respond(w, http.StatusServiceUnavailable, "the event could not be stored; send it again")
 		return

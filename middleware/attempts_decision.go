@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -40,14 +41,15 @@ type failure struct {
 type failureKind int
 
 const (
-	failedRun  failureKind = iota // the stages have returned the cause
-	invalid                       // the message is known to have no valid ID
-	crashed                       // too many deliveries have never finished
-	swallowed                     // a middleware has acked a stored message whose handler had failed
-	dropped                       // a middleware has acked a message that it passed on earlier; see errDropped
-	reused                        // another payload has taken the message's ID
-	hookFailed                    // the dead hook has failed
-	unfinished                    // the message must run again, and no broker or row holds it
+	failedRun   failureKind = iota // the stages have returned the cause
+	invalid                        // the message is known to have no valid ID
+	crashed                        // too many deliveries have never finished
+	hookCrashed                    // the dead hook of such a message has not finished either
+	swallowed                      // a middleware has acked a stored message whose handler had failed
+	dropped                        // a middleware has acked a message that it passed on earlier; see errDropped
+	reused                         // another payload has taken the message's ID
+	hookFailed                     // the dead hook has failed
+	unfinished                     // the message must run again, and no broker or row holds it
 )
 
 // A source holds the message while its delivery is unacked.
@@ -130,6 +132,8 @@ func decide(p policy, f failure) disposition {
 	switch {
 	case f.kind == crashed:
 		return f.dead(logDeadAfterCrashes, noCount, runHook)
+	case f.kind == hookCrashed:
+		return f.dead(logDeadAfterCrashes, noCount, skipHook)
 	case f.kind == swallowed:
 		return f.dead(logDeadSwallowed, countAttempt, runHook)
 	case f.kind == dropped:
@@ -152,6 +156,20 @@ func decide(p policy, f failure) disposition {
 		return disposition{action: ackDuplicate}
 	}
 	return decideAttempt(p, f)
+}
+
+// hookCrashes is how often the dead hook of a crashed message may crash too before it is skipped.
+const hookCrashes = 2
+
+// afterExpiredLeases returns the failure of a stored message after n expired leases, or no cause if it can run again.
+func (p policy) afterExpiredLeases(n int) (kind failureKind, cause error) {
+	switch limit := max(p.MaxAttempts, delivery.MinExpiredLeases); {
+	case p.MaxAttempts < 0, n < limit:
+		return failedRun, nil
+	case n < limit+hookCrashes:
+		return crashed, delivery.ExpiredLeasesError(n)
+	}
+	return hookCrashed, fmt.Errorf("%w; any dead hook was skipped, because it did not finish either", delivery.ExpiredLeasesError(n))
 }
 
 // decideAttempt decides about a failure that counts as an attempt.

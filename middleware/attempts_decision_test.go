@@ -111,6 +111,8 @@ func TestB6_Decide(t *testing.T) {
 			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
 		{"a crash in the last attempt", aside, failure{kind: crashed, cause: errBegun, counted: true},
 			disposition{action: markDead, hook: runHook, line: logDeadAfterCrashes}},
+		{"a dead hook that crashes too", aside, failure{kind: hookCrashed, cause: errBegun},
+			disposition{action: markDead, hook: skipHook, line: logDeadAfterCrashes}},
 		{"a swallowed error of a stored message", aside, failure{kind: swallowed, cause: errSwallowed},
 			disposition{action: markDead, count: countAttempt, hook: runHook, line: logDeadSwallowed}},
 		{"a dropped retry may be filtered, so it runs no hook", aside, failure{kind: dropped, cause: errDropped},

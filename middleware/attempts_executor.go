@@ -180,25 +180,16 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		_, err = e.settle(e.record, e.failure(invalid, cause, false))
 		return false, false, err
 	}
-	if n := e.expiredLeases(); n > 0 {
-		if err := e.seam.reload(countTimeout); err != nil {
-			return false, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	if stored := e.record.Delivery.Stored; stored != nil && stored.ExpiredLeases > 0 {
+		if kind, cause := e.policy.afterExpiredLeases(stored.ExpiredLeases); cause != nil {
+			e.record.Delivery.Report(delivery.Failed, cause)
+			return false, false, e.buryCrashed(e.failure(kind, cause, false), stored.ExpiredLeases)
 		}
-		f := e.failure(crashed, delivery.ExpiredLeasesError(n), false)
-		f.attempts = n
-		e.record.Delivery.Report(delivery.Failed, f.cause)
-		_, err = e.settle(e.names.Failed(e.ctx), f)
-		return false, false, err
 	}
 	begun := e.writer.countBeforeStart()
 	e.number.start(begun)
 	if begun > e.policy.MaxAttempts && begun > 0 {
-		if err := e.seam.reload(countTimeout); err != nil {
-			return true, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
-		}
-		f := e.failure(crashed, errBegun, true)
-		f.attempts = begun - 1
-		if _, err := e.settle(e.names.Failed(e.ctx), f); !errors.Is(err, inbox.ErrInFlight) {
+		if err := e.buryCrashed(e.failure(crashed, errBegun, true), begun-1); !errors.Is(err, inbox.ErrInFlight) {
 			return true, false, err
 		}
 		// The earlier delivery did not crash; it is still running. Continue to the inbox
@@ -208,13 +199,14 @@ func (e *executor) begin() (counted, ok bool, err error) {
 	return begun > 0, true, nil
 }
 
-// expiredLeases returns how many leases of a stored message have expired, or 0 if it can have another delivery.
-func (e *executor) expiredLeases() int {
-	stored := e.record.Delivery.Stored
-	if stored == nil || stored.ExpiredLeases == nil || e.policy.MaxAttempts < 0 {
-		return 0
+// buryCrashed marks the message as dead without running it.
+func (e *executor) buryCrashed(f failure, attempts int) error {
+	if err := e.seam.reload(countTimeout); err != nil {
+		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
-	return stored.ExpiredLeases(max(e.policy.MaxAttempts, delivery.MinExpiredLeases))
+	f.attempts = attempts
+	_, err := e.settle(e.names.Failed(e.ctx), f)
+	return err
 }
 
 // failure returns the facts that are known before any query.

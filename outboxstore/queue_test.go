@@ -24,10 +24,10 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	// A retry queue also reads the due keys of its main queue. The groups match the query for a queue's own keys.
 	mainQueue := regexp.MustCompile(`(?s)SELECT k\.ordering_key FROM \(SELECT \$11.*?LATERAL \((.*?)\) AS k` +
 		`|\((\(SELECT ordering_key FROM [^$]*\$11[^$]*\$7\))\s+UNION ALL.*?LIMIT \$7\)\)`)
-	// Only a queue reports expired leases. On SQLite, that takes the state of each picked row.
-	expired := regexp.MustCompile(`,\s+(o\.attempt > 1 AND .*|attempt > 1 AND .*|g\.expired) AS lease_expired`)
-	picked := strings.NewReplacer("since, state, bytes", "since, bytes", "oldest.since, o.state,", "oldest.since,", "picked(seq, state)", "picked(seq)",
-		"SELECT seq, state FROM (SELECT seq, state,", "SELECT seq FROM (SELECT seq,")
+	// Only a queue reports expired leases. On SQLite, that takes the owner of each picked row.
+	expired := regexp.MustCompile(`,\s+(CASE WHEN (o\.)?attempt > 1 .*|g\.expired) AS lease_expired`)
+	picked := strings.NewReplacer("since, owner, bytes", "since, bytes", "oldest.since, o.lease_owner,", "oldest.since,", "picked(seq, owner)", "picked(seq)",
+		"SELECT seq, owner FROM (SELECT seq, owner,", "SELECT seq FROM (SELECT seq,")
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		outbox, err := d.Load("outbox.sql")
 		require.NoError(t, err)

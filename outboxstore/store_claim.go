@@ -76,7 +76,7 @@ type Claimed struct {
 
 	storedBytes  int64 // the size that the store counted against MaxBytes
 	unclassified int   // how many of the Rejections count as unclassified errors
-	leaseExpired bool  // the claim has taken over an expired lease; only an inbox queue reports it
+	leaseExpired int16 // the column lease_expired of stored.sql
 }
 
 // Claim leases the oldest due rows in a separate, short transaction. It returns them ordered by due
@@ -119,8 +119,8 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	}
 	sortClaimed(c.rows)
 	for i := range c.rows {
-		if c.rows[i].leaseExpired && opts.Expired != nil {
-			opts.Expired(c.rows[i].Lease.Seq)
+		if expired := c.rows[i].leaseExpired; expired > 0 && opts.Expired != nil {
+			opts.Expired(c.rows[i].Lease.Seq, expired > 1)
 		}
 	}
 	s.readUnclassified(ctx, c.rows)
@@ -139,7 +139,7 @@ type claimedRow struct {
 	occurred, due                storage.Time
 	attempt, rejections          *int
 	until                        *int64
-	expired                      sql.NullBool
+	expired                      sql.NullInt16
 }
 
 func (r *claimedRow) dest() []any {
@@ -154,7 +154,7 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 	}
 	c := Claimed{
 		Lease: Lease{Seq: plain.seq, Receipt: receipt}, Attempt: *r.attempt, Rejections: *r.rejections,
-		Until: time.UnixMicro(*r.until).UTC(), storedBytes: int64(len(plain.payload) + len(plain.metadata)), leaseExpired: r.expired.Bool,
+		Until: time.UnixMicro(*r.until).UTC(), storedBytes: int64(len(plain.payload) + len(plain.metadata)), leaseExpired: r.expired.Int16,
 	}
 	c.Envelope, c.Fault = plain.envelope()
 	return c

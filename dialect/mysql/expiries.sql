@@ -11,14 +11,13 @@ ON DUPLICATE KEY UPDATE leases = leases + 1, last_expired_at = {now};
 SELECT k.seq, k.leases FROM {given};
 
 -- Stores an error, ends the lease and makes the row due after "delay" microseconds. Only rows whose
--- lease token is still current are affected. As after a nack, the failure count of an accepted message
--- grows, but no attempt is counted.
+-- lease token is still current are affected. As after a nack, the row's failure count grows, but no
+-- attempt is counted.
 --
 -- Arguments: $1 JSON array of {seq, receipt, delay, error}.
 -- name: back_off
 UPDATE {leases} {row inbox_stored}
-SET o.state = 'accepted', {unleased}, o.last_error = g.error, o.due_at = {now} + g.delay,
-    o.rejections = o.rejections + IF({is_retry_queue o.consumer}, 0, 1)
+SET o.state = 'accepted', {unleased}, o.last_error = g.error, o.due_at = {now} + g.delay, o.rejections = o.rejections + 1
 WHERE o.receipt = g.receipt;
 
 -- Like failing_errors in failures.sql, for the unfinished messages that have a count. It examines the

@@ -138,7 +138,7 @@ FROM {table} AS o FORCE INDEX ({table}_due)
     (SELECT o.seq, o.due_at AS since, 1 AS place, NULL AS lane, {bytes o} AS bytes, 0 AS expired FROM {seqs @inbox_due} {row {table}}
      WHERE o.state = '{waiting}' AND o.due_at <= {now} {and_topic o} ORDER BY g.place LIMIT $4 {lock o} SKIP LOCKED)
     UNION ALL
-    (SELECT o.seq, g.since, g.place, o.ordering_key, {bytes o}, IF(o.state = 'leased', 1, 0)
+    (SELECT o.seq, g.since, g.place, o.ordering_key, {bytes o}, COALESCE(2 - (o.lease_owner LIKE '% (claimed)'), 0)
      FROM JSON_TABLE(@inbox_lanes, '$[*]' COLUMNS (seq BIGINT PATH '$[0]', since BIGINT PATH '$[1]', place BIGINT PATH '$[2]')) AS g
      {row {table}} WHERE {free o} {and_topic o} {lock o} SKIP LOCKED)
 ) AS held;

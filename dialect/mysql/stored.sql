@@ -179,8 +179,9 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
 --   $11  queue name
 --   $12  topic, or '' for any
 --
--- The optional column lease_expired follows the row's other columns. It is true if the claim has taken
--- over an expired lease. The library expects it if the statement contains "AS lease_expired".
+-- The optional column lease_expired follows the row's other columns. If the claim has taken over an
+-- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
+-- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 -- name: claim_bounded
 {claim};
 

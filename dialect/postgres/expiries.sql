@@ -12,8 +12,8 @@ ON CONFLICT (seq) DO UPDATE SET leases = k.leases + 1, last_expired_at = now();
 SELECT k.seq, k.leases FROM inbox_stored_expiries AS k WHERE {given};
 
 -- Stores an error, ends the lease and makes the row due after "delay" microseconds. Only rows whose
--- lease token is still current are affected. As after a nack, the failure count of an accepted message
--- grows, but no attempt is counted.
+-- lease token is still current are affected. As after a nack, the row's failure count grows, but no
+-- attempt is counted.
 --
 -- Arguments: $1 JSON array of {seq, receipt, delay, error}.
 -- name: back_off
@@ -22,7 +22,7 @@ WITH g AS MATERIALIZED (
 )
 UPDATE inbox_stored AS o
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = g.error,
-    due_at = now() + g.delay * interval '1 microsecond', rejections = o.rejections + (NOT ({is_retry_queue o.consumer}))::int
+    due_at = now() + g.delay * interval '1 microsecond', rejections = o.rejections + 1
 FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt;
 

@@ -220,8 +220,9 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 --   $12  topic, or '' for any
 --   $13  the mark, or -2^63 for none
 --
--- The optional column lease_expired follows the row's other columns. It is true if the claim has taken
--- over an expired lease. The library expects it if the statement contains "AS lease_expired".
+-- The optional column lease_expired follows the row's other columns. If the claim has taken over an
+-- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
+-- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 --
 -- A dialect can define claim_bounded instead, which has neither $13 nor the last column. Dialects
 -- written for earlier releases may define claim, which takes $1 to $9 and the queue name.
@@ -352,7 +353,7 @@ claimed AS (
               (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint AS occurred,
               (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint AS due,
               o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until,
-              o.attempt > 1 AND (SELECT old.state = 'leased' FROM inbox_stored AS old WHERE old.seq = o.seq) AS lease_expired
+              CASE WHEN o.attempt > 1 THEN (SELECT 2 - (old.lease_owner LIKE '% (claimed)')::int FROM inbox_stored AS old WHERE old.seq = o.seq) END AS lease_expired
 )
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to

@@ -11,14 +11,14 @@ ON CONFLICT (seq) DO UPDATE SET leases = leases + 1, last_expired_at = excluded.
 SELECT k.seq, k.leases FROM inbox_stored_expiries AS k WHERE {given};
 
 -- Stores an error, ends the lease and makes the row due after "delay" microseconds. Only rows whose
--- lease token is still current are affected. As after a nack, the failure count of an accepted message
--- grows, but no attempt is counted.
+-- lease token is still current are affected. As after a nack, the row's failure count grows, but no
+-- attempt is counted.
 --
 -- Arguments: ?1 JSON array of {seq, receipt, delay, error}.
 -- name: back_off
 UPDATE inbox_stored AS o
 SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, last_error = g.value ->> 'error',
-    due_at = {now} + (g.value ->> 'delay'), rejections = o.rejections + NOT ({is_retry_queue o.consumer})
+    due_at = {now} + (g.value ->> 'delay'), rejections = o.rejections + 1
 {from_leases};
 
 -- Like failing_errors in failures.sql, for the unfinished messages that have a count. It examines the

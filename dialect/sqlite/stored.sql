@@ -149,8 +149,9 @@ AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 --   ?11  queue name
 --   ?12  topic, or '' for any
 --
--- The optional column lease_expired follows the row's other columns. It is true if the claim has taken
--- over an expired lease. The library expects it if the statement contains "AS lease_expired".
+-- The optional column lease_expired follows the row's other columns. If the claim has taken over an
+-- expired lease, it is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows it
+-- is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
 -- name: claim_bounded
 WITH RECURSIVE {scan_all ?6}, {lease};
 
@@ -209,11 +210,11 @@ heads(seq, ordering_key) AS MATERIALIZED (
         UNION ALL SELECT seq, since FROM expired
         UNION ALL SELECT seq, since FROM lanes WHERE free
     ) ORDER BY since, seq LIMIT +?4
-), sized(seq, since, state, bytes) AS MATERIALIZED (
-    SELECT o.seq, oldest.since, o.state, length(o.payload) + length(CAST(o.metadata AS BLOB))
+), sized(seq, since, owner, bytes) AS MATERIALIZED (
+    SELECT o.seq, oldest.since, o.lease_owner, length(o.payload) + length(CAST(o.metadata AS BLOB))
     FROM oldest CROSS JOIN inbox_stored AS o ON {seq o} = oldest.seq
-), picked(seq, state) AS MATERIALIZED (
-    SELECT seq, state FROM (SELECT seq, state, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
+), picked(seq, owner) AS MATERIALIZED (
+    SELECT seq, owner FROM (SELECT seq, owner, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM sized)
     WHERE bytes_before < ?10
 )
 UPDATE inbox_stored AS o
@@ -223,7 +224,7 @@ SET state = 'leased', attempt = attempt + 1, lease_owner = ?1, receipt = ?2,
 WHERE {seq o} IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until,
-          attempt > 1 AND seq IN (SELECT p.seq FROM picked AS p WHERE p.state = 'leased') AS lease_expired
+          CASE WHEN attempt > 1 THEN (SELECT 2 - (p.owner LIKE '% (claimed)') FROM picked AS p WHERE p.seq = inbox_stored.seq) END AS lease_expired
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose

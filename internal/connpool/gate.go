@@ -33,7 +33,7 @@ type Gate struct {
 }
 
 func newGate(stats func() Stats) *Gate {
-	g := &Gate{open: map[*Request]struct{}{}}
+	g := &Gate{open: map[*Request]struct{}{}, shares: shares{held: map[string]int{}, queues: map[string]*list.List{}}}
 	g.stats = func() Stats {
 		s := stats()
 		if lost := int(g.Lost.Load()); lost < s.Size {

@@ -30,7 +30,7 @@ func (s *shares) note(r *Request) {
 	case r.Spare < 0:
 	case s.first == nil:
 		consumer := r.Consumer
-		s.first, s.held, s.queues = &consumer, map[string]int{}, map[string]*list.List{}
+		s.first = &consumer
 	case *s.first != r.Consumer:
 		s.several = true
 	}

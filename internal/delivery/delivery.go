@@ -160,9 +160,9 @@ type Stored struct {
 	OnlyWaited func() (bool, error)
 	// Failed is set if the message has spent an attempt since it was stored or replayed.
 	Failed bool
-	// ExpiredLeases returns how many leases on the row have expired, or 0 if that number is below limit.
-	// It can query the database. It is nil unless the row was claimed more than [MinExpiredLeases] times.
-	ExpiredLeases func(limit int) int
+	// ExpiredLeases is how often the message's lease has expired during a delivery. It can be 0 for a count below
+	// [MinExpiredLeases].
+	ExpiredLeases int
 	// Dropped is set if the message must be deleted without being processed: it has only waited and a middleware has
 	// swallowed its error, or it is the copy of another row.
 	Dropped atomic.Bool

@@ -87,8 +87,7 @@ func escape(text string) string {
 // Watermill's router logs message IDs and handler errors through a policyLogger.
 
 func (l policyLogger) Error(msg string, err error, fields watermill.LogFields) {
-	if msg == watermillNack {
-		logNack(l, err, fields)
+	if logFailedDelivery(l, msg, err, fields) {
 		return
 	}
 	l.LoggerAdapter.Error(msg, safeError(l.LoggerAdapter, err), safeFields(l.LoggerAdapter, fields))

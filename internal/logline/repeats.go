@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+	wmessage "github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 )
@@ -27,11 +28,12 @@ const (
 //
 // Events that report a failed delivery or publish call are grouped by consumer, topic and error.
 // Errors that differ only in numbers and IDs are similar. After 10 similar lines in 10 seconds,
-// further lines are logged at debug level. The latest of them is then logged every 10 seconds, and at
-// shutdown, with the number of lines that it represents in the field "count". Beyond 100 groups, all
-// further errors of an event and consumer form one group.
+// further lines are logged at debug level. The latest of them is then logged every 10 seconds, with
+// the number of lines that it represents in the field "count". A router or forwarder also logs it at
+// shutdown. Beyond 100 groups, all further errors of an event and consumer form one group.
 //
-// The lines of dead messages are never summarized.
+// The lines of dead messages are never summarized. A plain Watermill router also logs its own line for
+// each nacked delivery.
 type repeats struct {
 	mu     sync.Mutex
 	groups map[groupKey]*group
@@ -167,9 +169,6 @@ func (r *repeats) summarize(g *group) {
 	}
 }
 
-// watermillNack is the line that Watermill's router logs before it nacks a failed delivery.
-const watermillNack = "Handler returned error"
-
 // MarkLogged marks an error whose delivery has already been logged as failed. If it reaches Watermill's
 // router, the router's own line is logged at debug level.
 func MarkLogged(err error) error { return loggedError{err} }
@@ -178,10 +177,23 @@ type loggedError struct{ error }
 
 func (l loggedError) Unwrap() error { return l.error }
 
-func logNack(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-	if errors.As(err, new(loggedError)) {
-		logAsDebug(logger, watermillNack, err, fields)
-	} else {
-		logRepeating(logger, watermillNack, err, fields)
+// logFailedDelivery writes the lines that Watermill's router logs for each failed delivery. It reports
+// false for any other line.
+func logFailedDelivery(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) bool {
+	switch message {
+	case "Handler returned error", "Cannot publish messages":
+		if !errors.As(err, new(loggedError)) {
+			logRepeating(logger, message, err, fields)
+			return true
+		}
+	case "Publishing produced messages failed": // follows "Cannot publish messages", unless the handler has no publisher
+		if errors.Is(err, wmessage.ErrOutputInNoPublisherHandler) {
+			logRepeating(logger, message, err, fields)
+			return true
+		}
+	default:
+		return false
 	}
+	logAsDebug(logger, message, err, fields)
+	return true
 }

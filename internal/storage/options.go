@@ -31,7 +31,8 @@ type Options struct {
 	// Limits restricts the rows of an in-memory inbox queue, by ordering key.
 	Limits map[string]ClaimLimit
 	// Expired, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
-	Expired func(seq int64)
+	// started is true if the start of that delivery was recorded.
+	Expired func(seq int64, started bool)
 
 	// The following fields apply to Complete, Release, Renew and Reject.
 

@@ -42,7 +42,7 @@ func TestB17_CrashesMatchModel(t *testing.T) {
 				}
 				m.run(t, false)
 			})
-			counts.require(t, "crash", "shutdown", "dead after crashes", "processed after crashes")
+			counts.require(t, "crash", "crash before the start", "shutdown", "dead after crashes", "processed after crashes")
 		})
 	}
 }
@@ -53,8 +53,8 @@ type crashRecord struct {
 	crashedLast, dead bool
 }
 
-// crashMachine states that only expired leases count as crashes, only for the first message of an ordering key,
-// and never as attempts.
+// crashMachine states that only the expired leases of started deliveries count as crashes, and never
+// as attempts.
 type crashMachine struct {
 	db          *database
 	counts      coverage
@@ -88,7 +88,8 @@ func (m *crashMachine) store(t *rapid.T) {
 }
 
 func (m *crashMachine) step(t *rapid.T) {
-	for range pick(t, 0, 6) {
+	shutdowns := pick(t, 0, 6)
+	for range shutdowns {
 		m.counts["shutdown"]++
 		queue, leases := m.claim(t)
 		_, err := queue.Release(t.Context(), leases)
@@ -97,17 +98,28 @@ func (m *crashMachine) step(t *rapid.T) {
 	for range pick(t, 1, 2, 4) {
 		m.crash(t)
 	}
+	if shutdowns > 0 { // from then on, the start of each delivery is recorded
+		m.counts["crash before the start"]++
+		m.claim(t)
+	}
 	m.run(t, true)
 }
 
-// claim leases all messages for a millisecond.
+// claim leases all messages for a millisecond, without starting them.
 func (m *crashMachine) claim(t *rapid.T) (queue *outboxstore.Store, leases []outboxstore.Release) {
 	m.makeDue(t)
 	if queue = openQueue(m.db.other, "billing"); m.retries {
 		queue = openQueue(m.db.other, rowformat.RetryQueue("billing"))
 	}
-	claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Millisecond})
-	require.NoError(t, err)
+	unfinished := len(slices.DeleteFunc(slices.Clone(m.open), func(r *crashRecord) bool { return r.dead }))
+	var claimed []outboxstore.Claimed
+	require.EventuallyWithT(t, func(c *assert.CollectT) { // a canceled claim of the stopped router can still lock rows
+		var err error
+		queue.WakeUp()
+		claimed, err = queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test" + rowformat.ClaimedSuffix, Limit: 100, Lease: time.Millisecond})
+		require.NoError(c, err)
+		require.Len(c, claimed, unfinished)
+	}, *timeout, 2*time.Millisecond)
 	for _, row := range claimed {
 		leases = append(leases, outboxstore.Release{Lease: row.Lease})
 	}
@@ -130,6 +142,8 @@ func (m *crashMachine) crash(t *rapid.T) {
 	blocked := map[string]bool{}
 	for _, r := range m.open {
 		if !r.dead && !blocked[r.key] {
+			_, err := m.db.Exec("UPDATE inbox_stored SET lease_owner = 'test' WHERE message_id = '" + r.id + "'") // starts the delivery
+			require.NoError(t, err)
 			r.expired++
 			r.crashedLast, blocked[r.key] = true, r.key != ""
 		}

@@ -1,14 +1,17 @@
 package lifecycle_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -18,79 +21,120 @@ import (
 )
 
 const (
-	crashingDSN = "LIFECYCLE_CRASHING_DSN" // set in the child process
-	crashCode   = 7
-	poison      = 4
+	crashingDSN, crashingCase = "LIFECYCLE_CRASHING_DSN", "LIFECYCLE_CRASHING_CASE" // set in the child process
+	crashCode, poison         = 7, 4
 )
 
-// The other messages share the claims of the poison message, and must survive.
+// The other messages share the claims of the poison message, and must survive. It runs for longer than
+// their backoff, so that jitter alone cannot separate them.
 func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 	if dsn := os.Getenv(crashingDSN); dsn != "" {
-		runUntilCrash(t, dsn)
+		runUntilCrash(t, dsn, os.Getenv(crashingCase))
 		return
 	}
 	t.Parallel()
 	test := t.Name()
-	for _, source := range []string{"accepted", "ordered retries"} {
-		t.Run(source, func(t *testing.T) {
+	for name, wanted := range map[string]int{"accepted": 5, "slow neighbors": 5, "ordered retries": 5, "crashing hook": 7} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := databases.Fresh(t, "sqlite")
 			db := newDatabase(d)
 			for i := range 7 {
 				id, err := strconv.Itoa(i), error(nil)
-				if source == "accepted" {
-					_, err = db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}})
-				} else {
+				if name == "ordered retries" {
 					p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", OrderingKey: "k", Error: "failed"}
 					_, _, err = db.inbox.Postpone(t.Context(), p, func(int) time.Duration { return time.Microsecond })
+				} else {
+					_, err = db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}})
 				}
 				require.NoError(t, err)
 			}
 			crashes := 0
 			for ; ; crashes++ {
 				child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+test+"$")
-				child.Env = append(os.Environ(), crashingDSN+"="+d.DSN)
+				child.Env = append(os.Environ(), crashingDSN+"="+d.DSN, crashingCase+"="+name)
 				out, err := child.CombinedOutput()
 				if err == nil {
 					break
 				}
 				require.Equal(t, crashCode, child.ProcessState.ExitCode(), "%s", out)
-				require.Less(t, crashes, 5+poison, "each earlier message of its key can hide a crash")
+				require.Less(t, crashes, wanted)
 			}
-			require.GreaterOrEqual(t, crashes, 5)
 			dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
 			require.Len(t, dead, 1)
 			require.Equal(t, fmt.Sprint(poison), dead[0].Envelope.Message.UUID)
-			require.Contains(t, dead[0].LastError, "expired leases: 5")
+			require.Contains(t, dead[0].LastError, fmt.Sprint("expired leases: ", wanted))
 			var effects []int
 			require.NoError(t, db.Select(&effects, "SELECT run FROM effects"))
 			require.ElementsMatch(t, []int{0, 1, 2, 3, 5, 6}, effects)
-			if source != "accepted" {
+			if name == "ordered retries" {
 				require.IsIncreasing(t, effects)
 			}
 		})
 	}
 }
 
-// runUntilCrash handles the stored messages. It returns when all are finished.
-func runUntilCrash(t *testing.T, dsn string) {
-	db := newDatabase(databases.Open(t, "sqlite", dsn))
+// The rollback of a handler that has outlasted its lease exposes an expired lease, but nothing has crashed.
+func TestB17_SlowFailureIsNoCrash(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(databases.Fresh(t, "sqlite"))
+	_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", nil)}})
+	require.NoError(t, err)
+	const lease = 100 * time.Millisecond
 	r, err := router.New(router.Config{
-		Inbox: db.inbox, Retry: router.Retry{MaxAttempts: 2, Pauses: []time.Duration{time.Hour}},
-		Accepted: inboxstore.SubscriberConfig{Lease: 500 * time.Millisecond, Poll: 20 * time.Millisecond, MinRetry: 100 * time.Millisecond},
+		Inbox: db.inbox, Retry: router.Retry{Tries: 2, MaxAttempts: 100},
+		Accepted: inboxstore.SubscriberConfig{Lease: lease, Poll: time.Millisecond, MinRetry: time.Millisecond, MaxRetry: time.Millisecond},
 	}, nil)
 	require.NoError(t, err)
+	var runs atomic.Int32
+	r.AddConsumerHandler("billing", "orders", newBroker(), func(*message.Message) error {
+		if runs.Add(1) > 4 {
+			return nil
+		}
+		time.Sleep(2 * lease)
+		return errInjected
+	})
+	runUntilFinished(t, db, r)
+	var counts int
+	require.NoError(t, db.Get(&counts, "SELECT count(*) FROM inbox_stored_expiries"))
+	require.Zero(t, counts)
+}
+
+// runUntilCrash handles the stored messages. It returns when all are finished.
+func runUntilCrash(t *testing.T, dsn, name string) {
+	db := newDatabase(databases.Open(t, "sqlite", dsn))
+	cfg := router.Config{
+		Inbox: db.inbox, Retry: router.Retry{MaxAttempts: 2, Pauses: []time.Duration{time.Hour}},
+		Accepted: inboxstore.SubscriberConfig{Lease: 500 * time.Millisecond, Poll: 20 * time.Millisecond, MinRetry: time.Millisecond},
+	}
+	if name == "crashing hook" {
+		cfg.OnDead = func(context.Context, inbox.Dead) error { os.Exit(crashCode); return nil }
+	}
+	r, err := router.New(cfg, nil)
+	require.NoError(t, err)
+	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc { // runs without SQLite's write lock
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if msg.UUID == strconv.Itoa(poison) {
+				time.Sleep(100 * time.Millisecond)
+				os.Exit(crashCode)
+			} else if name == "slow neighbors" {
+				time.Sleep(200 * time.Millisecond)
+			}
+			return next(msg)
+		}
+	})
 	r.AddConsumerHandler("billing", "orders", newBroker(), func(msg *message.Message) error {
 		n, _ := strconv.Atoi(msg.UUID)
-		if n == poison {
-			os.Exit(crashCode)
-		}
 		return writeEffect(msg.Context(), n)
 	})
+	runUntilFinished(t, db, r)
+}
+
+func runUntilFinished(t *testing.T, db *database, r *router.Router) {
 	sys := newSystem(&config{}, db)
 	require.NoError(t, sys.launch(r.Run, r.Running()))
-	require.Eventually(t, func() bool {
+	assert.Eventually(t, func() bool {
 		var unfinished int
 		return db.Get(&unfinished, "SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL") == nil && unfinished == 0
 	}, *timeout, 20*time.Millisecond)
