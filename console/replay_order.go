@@ -8,11 +8,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// byNumber is the part of a cursor that continues [order.deadByNumber].
+// byNumber is the part of a cursor that continues a scan in order of the message numbers.
 const byNumber = 1
 
 // source returns the list that an action on all matching messages scans. A replayed message goes to the
 // end of its ordering key, so a replay cannot use the dead list, which starts with the newest message.
+// The retrying list is ordered by the last failure, so it would miss the messages that fail again meanwhile.
 func (o order) source() tab {
 	t, _ := tabOf(o.box, o.state)
 	if o.Name == "replay" {
@@ -21,7 +22,31 @@ func (o order) source() tab {
 			return o.deadByNumber(ctx, c, b, f, rows)
 		}
 	}
+	if o.Name == "give-up" && o.state == "retrying" && !o.filter.period.set() {
+		t.most, t.look = outboxstore.MaxPage, (*console).retryingByNumber
+	}
 	return t
+}
+
+// retryingByNumber scans the inbox's stored messages that have failed, in order of their numbers.
+func (c *console) retryingByNumber(ctx context.Context, _ *box, f filter, rows int) (found []row, end place, err error) {
+	var after int64
+	if f.after.part == byNumber {
+		after = f.after.seq
+	}
+	page, err := c.cfg.Inbox.ListWaiting(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic, Error: f.part(), After: after, Limit: rows})
+	for _, r := range page {
+		if r.Attempts > 0 {
+			found = append(found, row{
+				Seq: r.Seq, Queue: r.Consumer, Topic: r.Envelope.Topic, MessageID: r.Envelope.Message.UUID, State: "accepted",
+				Attempts: r.Attempts, LastError: r.LastError, At: r.Envelope.DueAt,
+			})
+		}
+	}
+	if len(page) == rows {
+		end = place{at: f.period.top(), seq: page[rows-1].Seq, part: byNumber}
+	}
+	return found, end, err
 }
 
 // deadByNumber scans the dead messages in order of their numbers.

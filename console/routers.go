@@ -15,6 +15,7 @@ type routersView struct {
 	list            []activity.Heartbeat
 	readAt          time.Time
 	Missing, Unread bool // the table is unavailable; the query failed or timed out
+	noReports       bool // the tables of migration 8 are unavailable
 }
 
 // ByName returns the heartbeats in an order that does not change at each refresh.
@@ -77,7 +78,7 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		return routersView{Unread: true}
 	default:
 		list, _ = activity.SplitObsolete(list)
-		cache.view, cache.expires = routersView{list: list, readAt: time.Now()}, time.Now().Add(freshFor)
+		cache.view, cache.expires = routersView{list: list, noReports: cache.table.LacksReports(), readAt: time.Now()}, time.Now().Add(freshFor)
 	}
 	return cache.view
 }

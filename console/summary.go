@@ -65,7 +65,7 @@ func (r report) summary() []summary.Item {
 		items = append(items, summary.Item{Kind: summary.NoLiveProcess, Text: text, Routers: names})
 	}
 	add(summary.PublishFailing, func(row consumerRow) bool { return row.Unpublished.N > 0 }, func(t totals) string {
-		return "Publishing is failing for " + t.unpublished.of("message")
+		return "Publishing is failing for at least " + t.unpublished.of("message")
 	})
 	add(summary.TimingOut, func(row consumerRow) bool { return row.Process.TimingOut }, func(totals) string {
 		return "Deliveries keep timing out before their handler starts"
@@ -106,6 +106,8 @@ func (r report) omission() string {
 		return "Pauses unknown: they need migration 3 and privileges on its tables"
 	case sum.dead.N == 0 && r.failures.in.MoreDead || sum.retrying.N == 0 && r.failures.in.MoreFailing:
 		return "This summary is incomplete, because there are too many failed messages to count"
+	case r.routers.noReports:
+		return "Publish errors and timeouts unknown: they need migration 8 and privileges on its tables"
 	}
 	return ""
 }

@@ -187,10 +187,14 @@ func (f Finding) describe() string {
 		}
 		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
 	case StateRunning:
+		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
 		if f.Until.Before(f.Now) {
-			return fmt.Sprintf("running in consumer %s, but its lease expired at %s; it will be delivered again", f.Consumer, clock(f.Until))
+			text = fmt.Sprintf("running in consumer %s, but its lease expired at %s; it will be delivered again", f.Consumer, clock(f.Until))
 		}
-		return fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
+		if f.Attempts > 0 {
+			text += fmt.Sprintf("; failed %s: %s", times(f.Attempts), f.reason())
+		}
+		return text
 	case StateAccepted, StateWaiting:
 		if f.Attempts == 0 {
 			return f.waits("for consumer " + f.Consumer)

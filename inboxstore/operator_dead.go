@@ -246,7 +246,7 @@ func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOpe
 }
 
 // operatePage runs an operation in one transaction and returns the consumer of each changed row.
-// After a lock timeout, it retries the rows one at a time and skips those that time out again.
+// After a lock timeout, it divides the page, and skips the single rows that time out.
 func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOperation) (changed []string, err error) {
 	err = s.own(ctx, func(ctx context.Context) (err error) {
 		changed, err = operation(ctx, page)
@@ -261,8 +261,8 @@ func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOpe
 		return nil, nil
 	}
 	changed = nil
-	for one := range slices.Chunk(page, 1) {
-		more, err := s.operatePage(ctx, one, operation)
+	for _, part := range divide(page) {
+		more, err := s.operatePage(ctx, part, operation)
 		if err != nil {
 			return changed, err
 		}
@@ -270,6 +270,10 @@ func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOpe
 	}
 	return changed, nil
 }
+
+// divide splits a page that has a locked row into up to 32 parts. Halves would take fewer statements,
+// but each division waits for another lock timeout.
+func divide(page []int64) [][]int64 { return slices.Collect(slices.Chunk(page, (len(page)+31)/32)) }
 
 // consumers runs a statement that returns consumer names.
 func (s *Store) consumers(ctx context.Context, name string, args ...any) (consumers []string, err error) {

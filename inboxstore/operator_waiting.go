@@ -127,6 +127,8 @@ func (s *Store) RetryAllNow(ctx context.Context, filter DeadFilter) (Changed, er
 
 // GiveUp marks retrying messages as dead immediately. A message that is running, processed, or no
 // longer retrying is skipped and does not count as changed.
+//
+// GiveUp starts with the highest numbers, so that it unblocks none of the given messages.
 func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
@@ -137,7 +139,7 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
 		s.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
 	}()
-	for page := range slices.Chunk(seqs, MaxPage) {
+	for _, page := range slices.Backward(slices.Collect(slices.Chunk(seqs, MaxPage))) {
 		changed, err := s.giveUpPage(ctx, page)
 		total.Changed += len(changed)
 		for _, consumer := range changed {
@@ -151,8 +153,8 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 }
 
 // giveUpPage marks messages as dead and returns the consumer of each. It uses one transaction if
-// possible. After a lock timeout or repeated deadlocks, each message gets a separate transaction, so
-// that a locked message does not affect the others.
+// possible. After a lock timeout or repeated deadlocks, it divides the page, so that a locked message
+// does not affect the others.
 func (s *Store) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
 	rest := page
 	if s.hasBulk(len(page)) {
@@ -161,7 +163,14 @@ func (s *Store) giveUpPage(ctx context.Context, page []int64) (changed []string,
 			return err
 		})
 		if class := s.work.Class(err); class == dialect.LockTimeout || class == dialect.Retryable {
-			changed, rest = nil, page
+			changed = nil
+			for _, part := range slices.Backward(divide(page)) {
+				more, err := s.giveUpPage(ctx, part)
+				if changed = append(changed, more...); err != nil {
+					return changed, err
+				}
+			}
+			return changed, nil
 		} else if err != nil {
 			return nil, err
 		}

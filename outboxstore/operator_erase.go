@@ -103,6 +103,9 @@ func (x *eraser) run(ctx context.Context) error {
 	default:
 		err = x.byTenant(ctx)
 	}
+	if err == nil && !x.DryRun {
+		err = x.store.optional.errors.ForgetObsolete(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,8 @@ import (
 // Close starts a graceful shutdown and waits until [Router.Run] has returned. It is safe to call
 // more than once. If Close is called before Run, Run returns [ErrUsed].
 //
+// A handler that has not started is started without a subscription, and stops immediately.
+//
 // Close waits for running handlers, so a handler must call it in a separate goroutine.
 func (r *Router) Close() error {
 	r.beginClosing()

@@ -74,10 +74,14 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
 	h.Host, _ = os.Hostname() // the host is only displayed
 	var saved *Report         // the stored report of h.ID
+	var written time.Time
 	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n++ {
 		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
 		if consumers := r.Consumers(); h.ID == "" || !slices.Equal(consumers, h.Consumers) {
 			h.ID, h.Consumers, saved = rand.Text(), consumers, nil
+		}
+		if time.Since(written) > Expiry-period {
+			saved = nil // a peer may delete the report together with the expired heartbeat
 		}
 		h.PurgeLag = time.Duration(lag.Load())
 		next, began, done := h, time.Now(), new(progress)
@@ -85,6 +89,9 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 			next.Report = report
 		}
 		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.write(ctx, next, n%pruneEvery == 0, done) })
+		if err == nil {
+			written = began
+		}
 		if err == nil && done.reported.Load() {
 			saved = next.Report
 		}

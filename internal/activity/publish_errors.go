@@ -54,6 +54,29 @@ func (p *PublishErrors) Forget(ctx context.Context, seqs []int64) error {
 	return optional.IgnoreUnsupported(p.exec(ctx, "purge", seqs))
 }
 
+// ForgetObsolete deletes all obsolete errors, including those of rows that were discarded or got a new
+// number. Unlike Purge, it uses the transaction of ctx. A missing table is not an error.
+func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
+	const page = 1000
+	for after := int64(0); ; {
+		var obsolete []int64
+		seqs, err := optional.Query(ctx, p.feature, "sweep", []any{after, page}, func(rows uow.Rows) (seq int64, err error) {
+			var gone bool
+			if err = rows.Scan(&seq, &gone); gone {
+				obsolete = append(obsolete, seq)
+			}
+			return seq, err
+		})
+		if err == nil {
+			err = p.Forget(ctx, obsolete)
+		}
+		if err != nil || len(seqs) < page {
+			return optional.IgnoreUnsupported(err)
+		}
+		after = seqs[page-1]
+	}
+}
+
 func (p *PublishErrors) exec(ctx context.Context, statement string, values any) error {
 	list, err := json.Marshal(values)
 	if err != nil {

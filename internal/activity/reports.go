@@ -37,15 +37,15 @@ func (h Heartbeat) Forwards() bool { return h.Report != nil && h.Report.Forwards
 // Standalone reports whether the heartbeat is that of a forwarder without a router.
 func (h Heartbeat) Standalone() bool { return h.Report != nil && h.Report.Standalone }
 
-// lacksReports reports whether the table of reports was recently unavailable.
-func (r *Routers) lacksReports() bool {
+// LacksReports reports whether the table of reports was recently unavailable.
+func (r *Routers) LacksReports() bool {
 	at := r.reportsMissing.Load()
 	return at != nil && time.Since(*at) < reportsRecheck
 }
 
 // withReports calls fn unless the table of reports was recently unavailable.
 func (r *Routers) withReports(fn func() error) error {
-	if r.lacksReports() {
+	if r.LacksReports() {
 		return errors.ErrUnsupported
 	}
 	err := fn()

@@ -87,7 +87,7 @@ type progress struct {
 }
 
 func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *progress) error {
-	if h.Standalone() && r.lacksReports() {
+	if h.Standalone() && r.LacksReports() {
 		return errors.ErrUnsupported
 	}
 	consumers, err := json.Marshal(append([]string{}, h.Consumers...))

@@ -10,10 +10,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A consumer is reported after minTimeouts timeouts, until none has occurred for timeoutsEnd.
+// A consumer is reported after minTimeouts timeouts that are at most maxTimeoutGap apart. The report ends
+// if none has occurred for twice the longest gap, and at least for timeoutsEnd.
 const (
-	minTimeouts = 3
-	timeoutsEnd = 30 * time.Second
+	minTimeouts   = 3
+	maxTimeoutGap = 5 * time.Minute
+	timeoutsEnd   = 30 * time.Second
 )
 
 // TimedOut records that a delivery of consumer timed out before its handler started. It does
@@ -41,9 +43,15 @@ type timeouts struct {
 type timeoutSeries struct {
 	count int
 	last  time.Time
+	gap   time.Duration // the longest between two timeouts
 }
 
-func (s timeoutSeries) ended() bool { return time.Since(s.last) > timeoutsEnd }
+func (s timeoutSeries) ended() bool {
+	if s.count < minTimeouts {
+		return time.Since(s.last) > maxTimeoutGap
+	}
+	return time.Since(s.last) > max(timeoutsEnd, 2*s.gap)
+}
 
 func (t *timeouts) add(consumer string) {
 	t.mu.Lock()
@@ -53,10 +61,12 @@ func (t *timeouts) add(consumer string) {
 	}
 	s, known := t.series[consumer]
 	if s.ended() {
-		s.count = 0
+		s = timeoutSeries{}
+	} else {
+		s.gap = max(s.gap, time.Since(s.last))
 	}
 	if known || len(t.series) < maxNames {
-		t.series[consumer] = timeoutSeries{s.count + 1, time.Now()}
+		t.series[consumer] = timeoutSeries{s.count + 1, time.Now(), s.gap}
 	}
 }
 

@@ -10,20 +10,20 @@ import (
 	"time"
 )
 
-// A Link behaves like its parent until it is cut. It is then canceled, and has no values.
+// A Link behaves like its parent, except that it has no values once it is cut.
 type Link struct {
+	done     <-chan struct{}
+	deadline time.Time
+
 	mu     sync.Mutex
-	parent context.Context
+	parent context.Context // nil after Cut
 }
 
 // To returns a link to ctx.
-func To(ctx context.Context) *Link { return &Link{parent: ctx} }
-
-var ended = func() context.Context {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	return ctx
-}()
+func To(ctx context.Context) *Link {
+	deadline, _ := ctx.Deadline()
+	return &Link{done: ctx.Done(), deadline: deadline, parent: ctx}
+}
 
 // Cut drops the reference to the parent. Call it after the driver's call has ended, because a context
 // that is canceled later cannot remove itself from the parent. l may be nil.
@@ -33,7 +33,7 @@ func (l *Link) Cut() {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.parent = ended
+	l.parent = nil
 }
 
 func (l *Link) current() context.Context {
@@ -43,13 +43,28 @@ func (l *Link) current() context.Context {
 }
 
 // Deadline implements context.Context.
-func (l *Link) Deadline() (time.Time, bool) { return l.current().Deadline() }
+func (l *Link) Deadline() (time.Time, bool) { return l.deadline, !l.deadline.IsZero() }
 
 // Done implements context.Context.
-func (l *Link) Done() <-chan struct{} { return l.current().Done() }
+func (l *Link) Done() <-chan struct{} { return l.done }
 
 // Err implements context.Context.
-func (l *Link) Err() error { return l.current().Err() }
+func (l *Link) Err() error {
+	if parent := l.current(); parent != nil {
+		return parent.Err()
+	}
+	select {
+	case <-l.done:
+		return context.Canceled
+	default:
+		return nil
+	}
+}
 
 // Value implements context.Context.
-func (l *Link) Value(key any) any { return l.current().Value(key) }
+func (l *Link) Value(key any) any {
+	if parent := l.current(); parent != nil {
+		return parent.Value(key)
+	}
+	return nil
+}

@@ -21,11 +21,11 @@ func TestLinkFollowsItsParentUntilItIsCut(t *testing.T) {
 	require.NoError(t, link.Err())
 
 	cut.Cut()
-	<-cut.Done()
-	require.ErrorIs(t, cut.Err(), context.Canceled)
 	require.Nil(t, cut.Value(key{}))
-	require.NoError(t, parent.Err())
+	require.NoError(t, cut.Err(), "a driver's goroutine can start after the call has ended")
+	require.Equal(t, parent.Done(), cut.Done())
 
 	cancel()
 	<-child.Done()
+	require.ErrorIs(t, cut.Err(), context.Canceled)
 }

@@ -117,7 +117,7 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 				for _, other := range []outboxstore.Filter{{Topic: "other"}, {Error: "other"}, {Group: "other"}, {Age: time.Hour}} {
 					require.Empty(t, groups(other), other)
 				}
-				want := summary.Item{Kind: summary.PublishFailing, Text: "Publishing is failing for 1 message", Outbox: true, Detail: cause.Error()}
+				want := summary.Item{Kind: summary.PublishFailing, Text: "Publishing is failing for at least 1 message", Outbox: true, Detail: cause.Error()}
 				require.Equal(t, []summary.Item{want}, summaryItems(t, s, summary.PublishFailing))
 				for _, path := range []string{"/failures", "/failures?from=1h"} {
 					page := summaryPage(t, s, path)
@@ -146,7 +146,7 @@ func TestE11_PublishErrorsFollowTheirMessages(t *testing.T) {
 		summaryAppend(t, s, "orders", "erased", "")
 		summaryAppend(t, s, "orders", "rejected", "")
 		fail(errors.New("no mailbox for ann"))
-		require.Equal(t, "Publishing is failing for 2 messages", summaryItems(t, s, summary.PublishFailing)[0].Text)
+		require.Equal(t, "Publishing is failing for at least 2 messages", summaryItems(t, s, summary.PublishFailing)[0].Text)
 
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: "ord*"})
 		require.NoError(t, err)
@@ -304,5 +304,39 @@ func TestE11_TimeoutsBeforeTheHandlerAreReported(t *testing.T) {
 		slow.Store(0)
 		time.Sleep(time.Minute)
 		require.Empty(t, summaryItems(t, s, summary.TimingOut))
+	})
+}
+
+func TestE11_SummaryAdmitsThatMigration8IsMissing(t *testing.T) {
+	t.Parallel()
+	d := databases.Fresh(t, "sqlite")
+	require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 7))
+	items, err := summaryConsole(t, storesOf(d)).Summary(t.Context(), nil)
+	require.NoError(t, err)
+	require.Equal(t, summary.Incomplete, items[0].Kind)
+	require.Contains(t, items[0].Text, "migration 8")
+}
+
+// Discarding a row leaves its publish error under a number that no message has.
+func TestF5_EraseDeletesThePublishErrorOfADiscardedMessage(t *testing.T) {
+	onSQL(t, func(t *testing.T, s stores) {
+		store := outboxstore.New(s.work)
+		fail := func(err error) {
+			historyAge(t, s, "outbox_messages", 1, "due_at")
+			_, _ = summaryForwarder(t, s, func() error { return err }).RunOnce(t.Context())
+		}
+		summaryAppend(t, s, "orders", "m", "")
+		fail(errors.New("no mailbox for ann@example.com"))
+		for range 6 {
+			fail(outboxstore.Rejected(errors.New("rejected")))
+		}
+		var seq int64
+		require.NoError(t, s.db.QueryRow(`SELECT seq FROM outbox_messages WHERE state = 'dead'`).Scan(&seq))
+		_, err := store.Discard(t.Context(), seq)
+		require.NoError(t, err)
+		require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages_errors"))
+		_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "m"})
+		require.NoError(t, err)
+		require.Zero(t, outboxCount(t, s.db, "outbox_messages_errors"))
 	})
 }

@@ -18,7 +18,8 @@ import (
 func inboxReplayCommand(app *cli.App) *cobra.Command {
 	return inboxOperationCommand(app, "replay [NUMBER...]", "Deliver dead messages to their consumer again",
 		`Deliver dead messages to their consumer again. The running service handles them. Each message gets
-a new number, and its attempt count is reset.
+a new number, and its attempt count is reset. If the messages have ordering keys, pause the consumer
+until the replay is complete. A message that dies again would otherwise be replayed after later ones.
 
 A row whose ID starts with "reused-" holds a payload that arrived with the ID of another message, so
 its replay may repeat that message's effect. Filters and --all skip such rows, and report their count.
@@ -136,7 +137,7 @@ error fields and --error use the stored text, "waits behind a failed message of 
 To see which messages --all selects, run "inbox list --state waiting".`,
 		func(db *database.DB) operation {
 			return operation{
-				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db),
+				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db), lastFirst: true,
 				accepts:     func(s rowStatus) bool { return s.waiting },
 				refusedHint: lockedHint,
 				changedHint: pollingHint + "\n" + `Run "watermill-inbox inbox list" to see the dead messages.`,

@@ -28,6 +28,8 @@ type operation struct {
 	// removes is true if the operation deletes a row or moves it to a new number, so that the old
 	// number is no longer found.
 	removes bool
+	// lastFirst is true if changing a row can unblock a later row, which a handler could then take.
+	lastFirst bool
 	// pagesByNumber is true if list can start after any number.
 	pagesByNumber bool
 	// list returns the next page of rows that match the filter.
@@ -152,8 +154,11 @@ func (o operation) applyPages(ctx context.Context, app *cli.App, seqs []int64, l
 	pageCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
-	done, p := 0, app.NewProgress(o.participle)
-	for page := range slices.Chunk(seqs, outboxstore.MaxPage) {
+	pages, p := slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage)), app.NewProgress(o.participle)
+	if o.lastFirst {
+		slices.Reverse(pages)
+	}
+	for _, page := range pages {
 		if err := ctx.Err(); err != nil {
 			return total, nil, err
 		}
@@ -165,8 +170,8 @@ func (o operation) applyPages(ctx context.Context, app *cli.App, seqs []int64, l
 		if err != nil {
 			return total, nil, err
 		}
-		unchanged, done = append(unchanged, found...), done+len(page)
-		p.Report(int64(done), int64(len(seqs)))
+		unchanged = append(unchanged, found...)
+		p.Report(int64(total), int64(len(seqs)))
 	}
 	return total, unchanged, nil
 }

@@ -104,3 +104,15 @@ func TestB7_CommandReadsRowsByThePage(t *testing.T) {
 		})
 	}
 }
+
+func TestB7_GiveUpStartsWithTheLastPage(t *testing.T) {
+	var firsts []int64
+	o := operation{lastFirst: true, apply: func(_ context.Context, seqs ...int64) (outboxstore.Changed, error) {
+		firsts = append(firsts, seqs[0])
+		return outboxstore.Changed{Asked: len(seqs), Changed: len(seqs)}, nil
+	}}
+	total, _, err := o.applyPages(t.Context(), &cli.App{Stderr: new(bytes.Buffer)}, newDeadRows(2500).seqs, maxListed)
+	require.NoError(t, err)
+	require.Equal(t, 2500, total)
+	require.Equal(t, []int64{2001, 1001, 1}, firsts)
+}
