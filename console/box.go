@@ -35,8 +35,10 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	if len(queries) == 0 {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
+	planner := queryplan.New(work)
+	planner.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page
 	return &box{
-		name: name, work: work, sql: queries, planner: queryplan.New(work),
+		name: name, work: work, sql: queries, planner: planner,
 		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
 	}, nil
 }

@@ -72,6 +72,19 @@ func TestE1_ReplayOfAllMessagesKeepsTheirOrder(t *testing.T) {
 	})
 }
 
+// The order of the numbers does not change when a message fails again during the action.
+func TestE1_GiveUpOfAllMessagesDoesNotDependOnTheirLastFailure(t *testing.T) {
+	onEach(t, func(t *testing.T, b *bench) {
+		const n = 600
+		b.fill(t, n, "INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, rejections, last_error, due_at) "+
+			"SELECT 'billing', 'orders', 'm-' || i, '', '{}', 1, 'failed', "+b.inSeconds("3600"))
+		failed := b.inSeconds("(i % 2) * 120 - 60") // every other message fails after the scan has begun
+		b.fill(t, n, "INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at) "+
+			"SELECT 'billing', 'm-' || i, 'orders', 1, 'failed', "+b.inSeconds("-60")+", "+failed)
+		require.Contains(t, b.applyToAll(t, "action=give-up&state=retrying&box=inbox"), fmt.Sprintf("<strong>%d</strong> of <strong>%[1]d</strong>", n))
+	})
+}
+
 func TestE1_FailuresHavePages(t *testing.T) {
 	b := onSQLite(t)
 	const n = 120

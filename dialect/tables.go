@@ -100,6 +100,7 @@ package dialect
 //		console.sql: inbox_delayed, inbox_failed, inbox_open, inbox_open_indexed (postgres, mysql)
 //		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures (sqlite3), purge_rest (mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
+//		expiries.sql: errors
 //		failures.sql: extend_grace, failing_errors
 //		find.sql: find_message
 //		inbox.sql: probe

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -101,29 +102,35 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	if filter.Consumer != "" || filter.Topic != "" || part != "" {
 		args[4] = outboxstore.FailuresSearched
 	}
-	var dead, failing, expired failureRows
-	err = s.read(ctx, func(ctx context.Context) error {
-		dead, failing, expired = failureRows{dead: true}, failureRows{}, failureRows{}
-		if err := s.each(ctx, "dead_errors", args, dead.scan); err != nil {
+	var dead, failing failureRows
+	readDead := func(ctx context.Context) error {
+		dead, failing = failureRows{dead: true}, failureRows{}
+		return s.each(ctx, "dead_errors", args, dead.scan)
+	}
+	err = s.optional.expiries.table.Do(txmark.Separate(ctx), func(ctx context.Context, tx optional.Tx) error {
+		if err := readDead(ctx); err != nil {
 			return err
 		}
-		if err := s.each(ctx, "failing_errors", args, failing.scan); err != nil {
-			return err
-		}
-		return optional.IgnoreUnsupported(s.optional.expiries.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			return tx.Each(ctx, "errors", args, func(rows uow.Rows) error { return expired.scan(rows.Scan) })
-		}))
-	})
+		return tx.Each(ctx, "errors", args, func(rows uow.Rows) error { return failing.scan(rows.Scan) })
+	}, uow.ReadOnly())
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = s.read(ctx, func(ctx context.Context) error {
+			if err := readDead(ctx); err != nil {
+				return err
+			}
+			return s.each(ctx, "failing_errors", args, failing.scan)
+		})
+	}
 	if err != nil {
 		return found, fmt.Errorf("inboxstore: failure groups: %w", err)
 	}
 	var groups fingerprint.Groups
-	for _, f := range slices.Concat(dead.all, latestFailures(failing.all, expired.all)) {
+	for _, f := range slices.Concat(dead.all, latestFailures(failing.all)) {
 		if filter.Group == "" || fingerprint.Matches(filter.Group, f.Error) {
 			groups.Add(f)
 		}
 	}
-	return inbox.Failures{Groups: groups.All(), MoreDead: dead.more, MoreFailing: failing.more || expired.more}, nil
+	return inbox.Failures{Groups: groups.All(), MoreDead: dead.more, MoreFailing: failing.more}, nil
 }
 
 // failureRows collects the result of a statement like those of failures.sql.
@@ -146,13 +153,9 @@ func (r *failureRows) scan(scan func(...any) error) error {
 	return err
 }
 
-// latestFailures merges the messages with an expired lease into the failing ones, most recent first. A message
-// that is in both lists keeps its later error.
-func latestFailures(failing, expired []fingerprint.Failure) []fingerprint.Failure {
-	if len(expired) == 0 {
-		return failing
-	}
-	all, seen := slices.Concat(expired, failing), map[[2]string]bool{}
+// latestFailures returns the latest failure of each message, most recent first.
+func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
+	seen := make(map[[2]string]bool, len(all))
 	slices.SortStableFunc(all, func(a, b fingerprint.Failure) int { return b.Last.Compare(a.Last) })
 	var latest []fingerprint.Failure
 	for _, f := range all {

@@ -20,19 +20,27 @@ UPDATE {leases} {row inbox_stored}
 SET o.state = 'accepted', {unleased}, o.last_error = g.error, o.due_at = {now} + g.delay, o.rejections = o.rejections + 1
 WHERE o.receipt = g.receipt;
 
--- Like failing_errors in failures.sql, for the unfinished messages that have a count. It examines the
--- counts of the newest rows.
+-- Replaces failing_errors in failures.sql, which saves the console a round trip. It also returns the
+-- unfinished messages that have a count, among the newest $5 counts. The rows are unordered, and a
+-- message can have two.
 -- name: errors
-WITH looked AS (
+WITH failing AS (
+    SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
+    WHERE last_failed_at <= {now} - $4 ORDER BY last_failed_at DESC LIMIT $5
+), expired AS (
     SELECT seq, first_expired_at, last_expired_at FROM inbox_stored_expiries ORDER BY seq DESC LIMIT $5
 )
+SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, LEAST(o.first_failed_at, o.last_failed_at), o.last_failed_at
+FROM failing AS g STRAIGHT_JOIN inbox_failures AS o FORCE INDEX (PRIMARY) ON o.consumer = g.consumer AND o.message_id = g.message_id
+WHERE ($1 = '' OR o.consumer = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0) AND NOT ({taken o.consumer, o.message_id} <=> 'p')
+UNION ALL
 SELECT 0, {owner o.consumer}, o.topic, o.message_id, o.last_error, g.first_expired_at, g.last_expired_at
-FROM looked AS g {row inbox_stored}
+FROM expired AS g {row inbox_stored}
 WHERE o.finished_at IS NULL AND o.last_error IS NOT NULL AND g.last_expired_at <= {now} - $4
   AND ($1 = '' OR {owner o.consumer} = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0)
   AND NOT ({taken {owner o.consumer}, o.message_id} <=> 'p')
 UNION ALL
-SELECT 0, '', '', '', NULL, NULL, NULL FROM DUAL WHERE (SELECT COUNT(*) FROM looked) >= $5;
+SELECT 0, '', '', '', NULL, NULL, NULL FROM DUAL WHERE (SELECT COUNT(*) FROM failing) >= $5 OR (SELECT COUNT(*) FROM expired) >= $5;
 
 -- Returns one page of sequence numbers in order, and whether each count is obsolete.
 --

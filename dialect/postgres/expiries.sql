@@ -26,21 +26,30 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, 
 FROM g
 WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.receipt = g.receipt;
 
--- Like failing_errors in failures.sql, for the unfinished messages that have a count. It examines the
--- counts of the newest rows.
+-- Replaces failing_errors in failures.sql, which saves the console a round trip. It also returns the
+-- unfinished messages that have a count, among the newest $5 counts. The rows are unordered, and a
+-- message can have two.
 -- name: errors
-WITH looked AS MATERIALIZED (
+WITH failing AS MATERIALIZED (
+    SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
+    WHERE last_failed_at <= now() - $4::bigint * interval '1 microsecond' ORDER BY last_failed_at DESC LIMIT $5::int
+), expired AS MATERIALIZED (
     SELECT seq, first_expired_at, last_expired_at FROM inbox_stored_expiries WHERE {beside_inbox} ORDER BY seq DESC LIMIT $5::int
 )
+SELECT 0::bigint, o.consumer, o.topic, o.message_id, o.last_error, (extract(epoch FROM least(o.first_failed_at, o.last_failed_at)) * 1000000)::bigint, (extract(epoch FROM o.last_failed_at) * 1000000)::bigint
+FROM failing AS o
+WHERE ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text) AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
+  AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
+UNION ALL
 SELECT 0::bigint, o.consumer, o.topic, o.message_id, o.last_error,
        (extract(epoch FROM k.first_expired_at) * 1000000)::bigint, (extract(epoch FROM k.last_expired_at) * 1000000)::bigint
-FROM looked AS k CROSS JOIN LATERAL (
+FROM expired AS k CROSS JOIN LATERAL (
     SELECT {owner s.consumer} AS consumer, s.topic, s.message_id, s.last_error, s.finished_at FROM inbox_stored AS s WHERE s.seq = k.seq OFFSET 0) AS o
 WHERE o.finished_at IS NULL AND o.last_error IS NOT NULL AND k.last_expired_at <= now() - $4::bigint * interval '1 microsecond'
   AND ($1::text = '' OR o.consumer = $1::text) AND ($2::text = '' OR o.topic = $2::text) AND ($3::text = '' OR strpos(o.last_error, $3::text) > 0)
   AND NOT EXISTS (SELECT FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND (m.state = 'p') IS TRUE OFFSET 0)
 UNION ALL
-SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= $5::int;
+SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= $5::int OR (SELECT count(*) FROM expired) >= $5::int;
 
 -- Returns one page of sequence numbers in order, and whether each count is obsolete.
 --

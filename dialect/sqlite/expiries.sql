@@ -21,19 +21,28 @@ SET state = 'accepted', receipt = NULL, lease_owner = NULL, lease_until = NULL, 
     due_at = {now} + (g.value ->> 'delay'), rejections = o.rejections + 1
 {from_leases};
 
--- Like failing_errors in failures.sql, for the unfinished messages that have a count. It examines the
--- counts of the newest rows.
+-- Replaces failing_errors in failures.sql, which saves the console a round trip. It also returns the
+-- unfinished messages that have a count, among the newest ?5 counts. The rows are unordered, and a
+-- message can have two.
 -- name: errors
-WITH looked AS MATERIALIZED (
+WITH failing AS MATERIALIZED (
+    SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
+    WHERE last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4 ORDER BY last_failed_at DESC LIMIT ?5
+), expired AS MATERIALIZED (
     SELECT seq, first_expired_at, last_expired_at FROM inbox_stored_expiries ORDER BY seq DESC LIMIT ?5
 )
+SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, min(o.first_failed_at, o.last_failed_at), o.last_failed_at
+FROM failing AS o
+WHERE (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p')
+UNION ALL
 SELECT 0, {owner o.consumer}, o.topic, o.message_id, o.last_error, k.first_expired_at, k.last_expired_at
-FROM looked AS k CROSS JOIN inbox_stored AS o ON {seq o} = k.seq
+FROM expired AS k CROSS JOIN inbox_stored AS o ON {seq o} = k.seq
 WHERE +o.finished_at IS NULL AND +o.last_error IS NOT NULL AND k.last_expired_at <= {now} - ?4
   AND (?1 = '' OR {owner o.consumer} = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id AND m.state = 'p')
 UNION ALL
-SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5;
+SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= ?5 OR (SELECT count(*) FROM expired) >= ?5;
 
 -- Returns one page of sequence numbers in order, and whether each count is obsolete.
 --

@@ -28,6 +28,9 @@ const recheck = 10 * time.Second
 // Planner runs the statements of planner.sql. A nil Planner, or that of a dialect without the file,
 // changes nothing and reports no indexes.
 type Planner struct {
+	// TrustIndexes, if longer than the default, is how long the indexes are assumed to remain once they exist.
+	TrustIndexes time.Duration
+
 	work *uow.UnitOfWork
 	sql  dialect.Queries
 
@@ -140,7 +143,9 @@ func (p *Planner) Indexed(ctx context.Context) (indexed bool, err error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.indexed, p.until = indexed, time.Now().Add(recheck)
+	if p.indexed, p.until = indexed, time.Now().Add(recheck); indexed {
+		p.until = time.Now().Add(max(recheck, p.TrustIndexes))
+	}
 	return indexed, nil
 }
 

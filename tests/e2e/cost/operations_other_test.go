@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 var otherOperations = []operation{
@@ -46,6 +47,7 @@ var otherOperations = []operation{
 		for _, name := range []string{"add", "read", "purge"} {
 			f.statement(ctx, "expiries.sql "+name, "[-1, -2]")
 		}
+		f.statement(ctx, "failures.sql failing_errors", "", "", "", 0, outboxstore.FailuresRead) // runs without migration 8
 		f.statement(ctx, "expiries.sql back_off", fmt.Sprintf(`[{"seq": %d, "receipt": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
 	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {

@@ -64,6 +64,7 @@ var limits = map[string][]int{
 	"lifecycle.sql count_retrying":     {outboxstore.StatsLimit},
 	"lifecycle.sql count_by_topic":     {outboxstore.StatsLimit},
 	"failures.sql dead_errors":         {outboxstore.FailuresRead, outboxstore.FailuresSearched},
+	"expiries.sql errors":              {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql failing_errors":      {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"failures.sql refused":             {outboxstore.FailuresRead, outboxstore.FailuresSearched},
 	"dead.sql failures":                {1000},
