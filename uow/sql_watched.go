@@ -21,6 +21,7 @@ type watchedConn struct {
 	closing sync.Mutex  // held during Close, which can wait for the server
 	inTx    atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
 	link    atomic.Pointer[ctxlink.Link]
+	tx      atomic.Pointer[txContext]
 }
 
 // linked returns a context that the driver can use until Close.
@@ -83,6 +84,9 @@ func (c *watchedConn) Close() error {
 	c.closing.Lock()
 	defer c.closing.Unlock()
 	defer c.link.Load().Cut()
+	if tx := c.tx.Swap(nil); tx != nil {
+		tx.conn.Store(nil)
+	}
 	return c.Conn.Close()
 }
 
@@ -92,6 +96,7 @@ func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx
 	ctx = c.linked(ctx)
 	own := &txContext{Context: ctx, values: context.WithoutCancel(ctx)}
 	own.conn.Store(c)
+	c.tx.Store(own)
 	tx, native, err := c.begin(own, opts)
 	c.inTx.Store(err == nil)
 	return tx, native, err
@@ -116,7 +121,7 @@ func (c *watchedConn) endTx(send func() error) error {
 type txContext struct {
 	context.Context
 	values context.Context             // hides the parent from package context, which would bypass AfterFunc
-	conn   atomic.Pointer[watchedConn] // nil after the transaction, because the driver retains this context
+	conn   atomic.Pointer[watchedConn] // nil after Close, because the driver retains this context
 }
 
 func (c *txContext) Value(key any) any { return c.values.Value(key) }
@@ -124,7 +129,7 @@ func (c *txContext) Value(key any) any { return c.values.Value(key) }
 func (c *txContext) AfterFunc(f func()) func() bool {
 	stop := context.AfterFunc(c.Context, f)
 	return func() bool {
-		if conn := c.conn.Swap(nil); conn != nil && conn.inTx.Swap(false) {
+		if conn := c.conn.Load(); conn != nil && conn.inTx.Swap(false) {
 			go func() { _ = conn.Close() }() // Close waits for the transaction's end
 		}
 		return stop()
