@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,21 +15,31 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
+// counter counts lines. Watermill's capturing logger cannot be read while a timer logs.
+type counter struct {
+	watermill.NopLogger
+	errors, failures, debug atomic.Int64
+}
+
+func (c *counter) Error(_ string, _ error, fields watermill.LogFields) {
+	count, _ := fields["count"].(int)
+	c.errors.Add(1)
+	c.failures.Add(int64(max(1, count)))
+}
+
+func (c *counter) Debug(string, watermill.LogFields) { c.debug.Add(1) }
+
 // totals returns the number of error lines, and the number of failures that they represent.
-func totals(log *watermill.CaptureLoggerAdapter) (totals [2]int) {
+func totals(log *counter) [2]int {
 	synctest.Wait()
-	for _, line := range log.Captured()[watermill.ErrorLogLevel] {
-		count, _ := line.Fields["count"].(int)
-		totals[0], totals[1] = totals[0]+1, totals[1]+max(1, count)
-	}
-	return totals
+	return [2]int{int(log.errors.Load()), int(log.failures.Load())}
 }
 
 var failed = logline.Error{Event: "failed", Message: "Failed"}
 
 func TestE12_RepeatsAreSummarized(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := watermill.NewCaptureLogger()
+		log := new(counter)
 		logger := new(logline.Policy).Attach(logline.Summarizing(log))
 		fail := func(consumer, text string, n int) {
 			for i := range n {
@@ -37,7 +48,7 @@ func TestE12_RepeatsAreSummarized(t *testing.T) {
 		}
 		fail("billing", "timeout", 100)
 		require.Equal(t, [2]int{10, 10}, totals(log))
-		require.Len(t, log.Captured()[watermill.DebugLogLevel], 90)
+		require.EqualValues(t, 90, log.debug.Load())
 		fail("billing", "declined", 1)
 		fail("mail", "timeout", 1)
 		require.Equal(t, [2]int{12, 12}, totals(log), "other errors and consumers are not hidden")
@@ -58,7 +69,7 @@ func TestE12_RepeatsAreSummarized(t *testing.T) {
 
 func TestE12_DistinctErrorsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := watermill.NewCaptureLogger()
+		log := new(counter)
 		logger := logline.Summarizing(log)
 		for i := range 1000 {
 			name := strings.Map(func(digit rune) rune { return digit - '0' + 'g' }, fmt.Sprint(i))

@@ -117,7 +117,7 @@ func TestB16_HeldFailuresDoNotBlockOtherPartitions(t *testing.T) {
 		}
 		return nil
 	})
-	s.await(func() bool { return s.log.Count("info", "next_try_in") == 16 })
+	s.await(func() bool { return s.log.Count("debug", "next_try_in") == 16 })
 	other := keyed("z1")
 	other.Partition = 1
 	s.Produce(t, other)

@@ -76,7 +76,7 @@ func TestB16_MessageWithoutItsRecordIsNotOvertaken(t *testing.T) {
 	require.NoError(t, err)
 	s.send("a1", "a2")
 	stop := s.run(subscriber, failUntil(new(atomic.Bool)))
-	s.await(func() bool { return s.log.Has("info", "next_try_in") })
+	s.await(func() bool { return s.log.Has("debug", "next_try_in") })
 	s.send("b1")
 	s.awaitProcessed(1)
 	stop()

@@ -182,7 +182,7 @@ func TestE1_PageCountsEveryState(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		p.every(t)
 		require.Equal(t, []string{
-			"billing unknown 2 2 0 0 3 T –", "Outbox – 2 2 2 0 1 T –", "mailing unknown 0 0 0 2 0 – –", "auditing unknown 0 0 0 0 0 – –", "shipping unknown 0 0 2 0 0 – –",
+			"billing unknown 2 2 0 0 3 T –", "Outbox unknown 2 2 2 0 1 T –", "mailing unknown 0 0 0 2 0 – –", "auditing unknown 0 0 0 0 0 – –", "shipping unknown 0 0 2 0 0 – –",
 		}, p.counts(t))
 	})
 }
@@ -208,7 +208,7 @@ func TestE1_PageSeparatesScheduledFromRetrying(t *testing.T) {
 		p.change(t, `UPDATE inbox_stored SET rejections = 1, last_error = 'no server' WHERE message_id = 'later'`,
 			`UPDATE outbox_messages SET rejections = 1, last_error = 'no exchange' WHERE message_id = 'tomorrow-keyed'`)
 		require.Equal(t, []string{
-			"billing unknown 2 1 0 1 3 T –", "Outbox – 2 1 2 1 1 T –", "mailing unknown 0 0 0 2 0 – –", "auditing unknown 0 0 0 0 0 – –", "shipping unknown 0 0 2 0 0 – –",
+			"billing unknown 2 1 0 1 3 T –", "Outbox unknown 2 1 2 1 1 T –", "mailing unknown 0 0 0 2 0 – –", "auditing unknown 0 0 0 0 0 – –", "shipping unknown 0 0 2 0 0 – –",
 		}, p.counts(t))
 		require.ElementsMatch(t, []string{"retried", "failing", "later"}, p.all(t, "inbox?state=retrying"))
 		require.Equal(t, []string{"tomorrow-keyed"}, p.all(t, "outbox?state=retrying"))

@@ -92,7 +92,7 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 			require.NoError(t, err, statement)
 			for result.Next() {
 				var value sql.NullString
-				dest := make([]any, resultColumns[name])
+				dest := make([]any, resultColumns[name]+strings.Count(queries[name], "AS lease_expired"))
 				for i := range dest {
 					dest[i] = new(any)
 				}

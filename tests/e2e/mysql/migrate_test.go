@@ -72,7 +72,7 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 		}
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
-		require.EqualValues(t, 7, version)
+		require.EqualValues(t, 8, version)
 		require.True(t, indexed(t, db, d))
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
 		require.False(t, indexed(t, db, d))
@@ -100,7 +100,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 	}
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 8, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 9, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: some of many are interrupted as soon as the first table is there.
@@ -126,7 +126,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	interrupt()
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
-	require.Equal(t, 8, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
+	require.Equal(t, 9, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
 // D3: the server commits at each change of a table, so a migration may stop half way. It is repeated.
