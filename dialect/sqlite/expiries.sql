@@ -30,17 +30,20 @@ WITH failing AS MATERIALIZED (
     WHERE last_failed_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4 ORDER BY last_failed_at DESC LIMIT ?5
 ), expired AS MATERIALIZED (
     SELECT seq, first_expired_at, last_expired_at FROM inbox_stored_expiries ORDER BY seq DESC LIMIT ?5
+), stored AS MATERIALIZED (
+    SELECT {owner s.consumer} AS consumer, s.topic, s.message_id, s.last_error, s.finished_at, k.first_expired_at, k.last_expired_at
+    FROM expired AS k CROSS JOIN inbox_stored AS s WHERE {seq s} = k.seq
 )
 SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, min(o.first_failed_at, o.last_failed_at), o.last_failed_at
 FROM failing AS o
 WHERE (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p')
 UNION ALL
-SELECT 0, {owner o.consumer}, o.topic, o.message_id, o.last_error, k.first_expired_at, k.last_expired_at
-FROM expired AS k CROSS JOIN inbox_stored AS o ON {seq o} = k.seq
-WHERE +o.finished_at IS NULL AND +o.last_error IS NOT NULL AND k.last_expired_at <= {now} - ?4
-  AND (?1 = '' OR {owner o.consumer} = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
-  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id AND m.state = 'p')
+SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, o.first_expired_at, o.last_expired_at
+FROM stored AS o
+WHERE o.finished_at IS NULL AND o.last_error IS NOT NULL AND o.last_expired_at <= {now} - ?4
+  AND (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR instr(o.last_error, ?3) > 0)
+  AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND m.state = 'p')
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= ?5 OR (SELECT count(*) FROM expired) >= ?5;
 

@@ -148,8 +148,16 @@ func (m *crashMachine) crash(t *rapid.T) {
 			r.crashedLast, blocked[r.key] = true, r.key != ""
 		}
 	}
-	m.compare(t, false)
+	subscriber, err := inboxstore.NewSubscriber(m.db.inbox, crashSubscriber) // starts faster than a router
+	require.NoError(t, err)
+	deliveries, err := subscriber.Subscribe(t.Context(), "billing")
+	require.NoError(t, err)
+	m.await(t)
+	require.NoError(t, subscriber.Close())
+	require.Nil(t, <-deliveries)
 }
+
+var crashSubscriber = inboxstore.SubscriberConfig{Poll: poll, MinRetry: time.Hour, MaxRetry: 2 * time.Hour}
 
 // run delivers the due messages once.
 func (m *crashMachine) run(t *rapid.T, fails bool) {
@@ -178,7 +186,7 @@ func (m *crashMachine) run(t *rapid.T, fails bool) {
 // compare runs a router until the system matches the model.
 func (m *crashMachine) compare(t *rapid.T, fails bool) {
 	r, err := router.New(router.Config{
-		Inbox: m.db.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll, MinRetry: time.Hour, MaxRetry: 2 * time.Hour},
+		Inbox: m.db.inbox, Accepted: crashSubscriber,
 		Retry: router.Retry{Tries: 1, MaxAttempts: m.maxAttempts, Pauses: []time.Duration{time.Hour}},
 	}, nil)
 	require.NoError(t, err)
@@ -195,6 +203,10 @@ func (m *crashMachine) compare(t *rapid.T, fails bool) {
 	sys := newSystem(&config{}, m.db)
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	defer func() { require.NoError(t, sys.stop()) }()
+	m.await(t)
+}
+
+func (m *crashMachine) await(t *rapid.T) {
 	ctx := t.Context()
 	require.EventuallyWithT(t, func(t *assert.CollectT) { m.check(ctx, t) }, *timeout, 2*time.Millisecond)
 }
