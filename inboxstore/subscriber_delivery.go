@@ -75,15 +75,21 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
 	if state.Stored.ExpiredLeases = d.expiries.count(ctx, row); state.Stored.ExpiredLeases > 0 {
-		if err := d.acquire(ctx, d.expiries.alone); err != nil {
-			return err
+		select {
+		case d.expiries.alone <- struct{}{}:
+			defer func() { <-d.expiries.alone }()
+		default: // waiting would occupy a worker for as long as another consumer's handler hangs
+			return outboxstore.Rejected(delivery.ExpiredLeasesError(state.Stored.ExpiredLeases))
 		}
-		defer func() { <-d.expiries.alone }()
 	}
-	if err := d.acquire(ctx, d.workerSlots); err != nil {
-		return err
+	select {
+	case d.workerSlots <- struct{}{}:
+		defer func() { <-d.workerSlots }()
+	case <-d.ending.Done():
+		return errEnding
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	defer func() { <-d.workerSlots }()
 	if d.pauses.Paused(ctx, d.consumer) {
 		return errPaused
 	}
@@ -132,18 +138,6 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		return errEnding
 	}
 	return outboxstore.Rejected(errNacked)
-}
-
-// acquire waits for a place in slots, which the caller must free.
-func (d *deliveries) acquire(ctx context.Context, slots chan<- struct{}) error {
-	select {
-	case slots <- struct{}{}:
-		return nil
-	case <-d.ending.Done():
-		return errEnding
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // prepare restores msg to the form in which it was stored, and sets its delivery context.

@@ -24,7 +24,7 @@ import (
 // A crash also ends the leases of healthy messages. Three rules keep them from becoming dead:
 //   - The count is separate from the message's attempts.
 //   - A lease counts only if its delivery may have started.
-//   - Messages with [aloneAfter] expired leases run one at a time.
+//   - Messages with [aloneAfter] expired leases run one at a time. The others back off.
 //
 // A Memory needs no count, because it does not survive a crash.
 
@@ -42,14 +42,14 @@ func newExpiries(work *uow.UnitOfWork) *expiries {
 	return &expiries{table: optional.New(work, "expiries.sql"), alone: make(chan struct{}, 1)}
 }
 
-// unexplainedClaims returns how many earlier claims of a row did not end in a failure. It is never
-// less than the row's count, because the claim that counts an expired lease is among them.
+// unexplainedClaims returns how many earlier claims of an accepted message did not end in a failure.
+// Each expired lease leaves one.
 func unexplainedClaims(row outboxstore.Claimed) int { return row.Attempt - 1 - row.Rejections }
 
 // count returns the expired leases of a row, or 0 if they are fewer than aloneAfter. After an error,
 // the message gets another delivery. e may be nil.
 func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
-	if e == nil || unexplainedClaims(row) < aloneAfter {
+	if e == nil || row.Attempt <= 2*aloneAfter { // a counted lease takes two claims
 		return 0
 	}
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), settleTimeout)

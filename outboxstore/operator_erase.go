@@ -30,6 +30,7 @@ type Erasure = inbox.Erasure
 //
 // Erase uses several short transactions. It uses the transaction of ctx only for messages that this
 // transaction locks, as it always does on SQLite. Without a MessageID, it scans the whole table.
+// It always scans the saved publish errors, of which there can be many during an outage.
 // Messages that are committed during the call may be missed. After an error, the result counts the
 // data that was erased so far, and it is safe to call Erase again.
 //

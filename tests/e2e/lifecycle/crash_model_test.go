@@ -157,7 +157,8 @@ func (m *crashMachine) crash(t *rapid.T) {
 	require.Nil(t, <-deliveries)
 }
 
-var crashSubscriber = inboxstore.SubscriberConfig{Poll: poll, MinRetry: time.Hour, MaxRetry: 2 * time.Hour}
+// With several workers, messages that must run one at a time would back off for an hour.
+var crashSubscriber = inboxstore.SubscriberConfig{Workers: 1, Poll: poll, MinRetry: time.Hour, MaxRetry: 2 * time.Hour}
 
 // run delivers the due messages once.
 func (m *crashMachine) run(t *rapid.T, fails bool) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -34,15 +35,20 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 	}
 	t.Parallel()
 	test := t.Name()
-	for name, wanted := range map[string]int{"accepted": 5, "slow neighbors": 5, "ordered retries": 5, "crashing hook": 7} {
+	for name, wanted := range map[string]int{"accepted": 5, "slow neighbors": 5, "slow retries": 5, "ordered retries": 5, "crashing hook": 7} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := databases.Fresh(t, "sqlite")
 			db := newDatabase(d)
 			for i := range 7 {
 				id, err := strconv.Itoa(i), error(nil)
-				if name == "ordered retries" {
-					p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", OrderingKey: "k", Error: "failed"}
+				if strings.HasSuffix(name, "retries") {
+					p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", Error: "failed"}
+					if name == "ordered retries" {
+						p.OrderingKey = "k"
+					}
+					_, err = db.inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: id, Error: "failed before it was stored"})
+					require.NoError(t, err)
 					_, _, err = db.inbox.Postpone(t.Context(), p, func(int) time.Duration { return time.Microsecond })
 				} else {
 					_, err = db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}})
@@ -101,6 +107,40 @@ func TestB17_SlowFailureIsNoCrash(t *testing.T) {
 	require.Zero(t, counts)
 }
 
+// Messages with three expired leases run one at a time. Those that must wait do not occupy the workers.
+func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(databases.Fresh(t, "sqlite"))
+	accept := func(id string) {
+		_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}})
+		require.NoError(t, err)
+	}
+	accept("crashed 1")
+	accept("crashed 2")
+	db.MustExec("UPDATE inbox_stored SET attempt = 6, rejections = 3")
+	db.MustExec("INSERT INTO inbox_stored_expiries SELECT seq, 3, 0, 0 FROM inbox_stored")
+	accept("healthy")
+	subscriber, err := inboxstore.NewSubscriber(db.inbox, inboxstore.SubscriberConfig{Workers: 2, Poll: poll, MinRetry: time.Millisecond, MaxRetry: poll})
+	require.NoError(t, err)
+	deliveries, err := subscriber.Subscribe(t.Context(), "billing")
+	require.NoError(t, err)
+	next := func() *message.Message {
+		select {
+		case msg := <-deliveries:
+			return msg
+		case <-time.After(*timeout):
+			require.FailNow(t, "no message was delivered")
+			return nil
+		}
+	}
+	first, second := next(), next()
+	require.Contains(t, []string{first.UUID, second.UUID}, "healthy")
+	first.Ack()
+	second.Ack()
+	next().Ack()
+	require.NoError(t, subscriber.Close())
+}
+
 // runUntilCrash handles the stored messages. It returns when all are finished.
 func runUntilCrash(t *testing.T, dsn, name string) {
 	db := newDatabase(databases.Open(t, "sqlite", dsn))
@@ -118,7 +158,7 @@ func runUntilCrash(t *testing.T, dsn, name string) {
 			if msg.UUID == strconv.Itoa(poison) {
 				time.Sleep(100 * time.Millisecond)
 				os.Exit(crashCode)
-			} else if name == "slow neighbors" {
+			} else if strings.HasPrefix(name, "slow") {
 				time.Sleep(200 * time.Millisecond)
 			}
 			return next(msg)
