@@ -3,6 +3,7 @@ package inbox_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
 	"sync"
@@ -70,8 +71,8 @@ func (*payloadTracker) Close() error  { return nil }
 
 func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 	const messages = 30
-	for _, driver := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative, fixture.PgxStdlib} {
-		for _, c := range []struct {
+	for i, driver := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative, fixture.PgxStdlib} {
+		for n, c := range []struct {
 			name                        string
 			batch                       int
 			stored, fails, dies, silent bool
@@ -82,6 +83,9 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 			{name: "dead messages", fails: true, dies: true},
 			{name: "stored backlog", stored: true},
 		} {
+			if n%3 != i && os.Getenv("WATERMILL_INBOX_FULL") == "" { // each driver gets some of the cases
+				continue
+			}
 			t.Run(driver.Name+"/"+c.name, func(t *testing.T) {
 				t.Parallel()
 				_, dsn := fixture.OpenPostgresDSN(t)

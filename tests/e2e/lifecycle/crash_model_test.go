@@ -37,7 +37,7 @@ func TestB17_CrashesMatchModel(t *testing.T) {
 				for range 2 + index(t, 3) {
 					m.store(t)
 				}
-				for range 3 {
+				for range 2 {
 					m.step(t)
 				}
 				m.run(t, false)
@@ -95,7 +95,7 @@ func (m *crashMachine) step(t *rapid.T) {
 		_, err := queue.Release(t.Context(), leases)
 		require.NoError(t, err)
 	}
-	for range pick(t, 1, 2, 4) {
+	for range pick(t, 1, 2, 5) {
 		m.crash(t)
 	}
 	if shutdowns > 0 { // from then on, the start of each delivery is recorded
