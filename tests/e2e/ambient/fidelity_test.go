@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"io"
+	"net"
 	"testing"
 	"time"
 
@@ -209,27 +211,54 @@ func TestA29_MigrationsRunOnIt(t *testing.T) {
 	}
 }
 
+// socketRecorder is a [pq.Dialer] that sends its sockets to a channel.
+type socketRecorder chan net.Conn
+
+func (r socketRecorder) Dial(network, address string) (net.Conn, error) {
+	return r.DialTimeout(network, address, patience)
+}
+
+func (r socketRecorder) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
+	socket, err := net.DialTimeout(network, address, timeout)
+	if err == nil {
+		r <- socket
+	}
+	return socket, err
+}
+
 func TestA29_StaleConnectionsAreReplaced(t *testing.T) {
-	onDrivers(t, []string{"postgres"}, func(t *testing.T, f *fixture) {
-		var conns []*sql.Conn
-		var sessions []int64
-		for range 8 {
-			conn, err := f.pool.Conn(t.Context())
-			require.NoError(t, err)
-			conns, sessions = append(conns, conn), append(sessions, 0)
-			require.NoError(t, conn.QueryRowContext(t.Context(), `SELECT pg_backend_pid()`).Scan(&sessions[len(sessions)-1]))
-		}
-		for _, conn := range conns {
-			require.NoError(t, conn.Close())
-		}
-		require.Eventually(t, func() bool {
-			var left int
-			err := f.admin.QueryRow(`SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid = ANY($1)`, pq.Array(sessions)).Scan(&left)
-			return err == nil && left == 0
-		}, patience, tick)
-		require.NoError(t, f.open(t).exec(t.Context(), insert("a")))
-		require.Equal(t, []string{"a"}, f.committed(t))
-	})
+	t.Parallel()
+	f, sockets := &fixture{driver: "postgres", admin: databases.Borrow(t, "postgres")}, make(socketRecorder, 100)
+	connector, err := pq.NewConnector(f.admin.DSN)
+	require.NoError(t, err)
+	connector.Dialer(sockets)
+	opened := harness.Wrap(t, "postgres", f.admin.DSN, sql.OpenDB(connector))
+	opened.LimitConnections(8)
+	f.pool, f.work = opened.DB, uow.New(opened.Beginner, opened.Dialect)
+	var conns []*sql.Conn
+	var sessions []int64
+	for range 8 {
+		conn, err := f.pool.Conn(t.Context())
+		require.NoError(t, err)
+		conns, sessions = append(conns, conn), append(sessions, 0)
+		require.NoError(t, conn.QueryRowContext(t.Context(), `SELECT pg_backend_pid()`).Scan(&sessions[len(sessions)-1]))
+	}
+	for _, conn := range conns {
+		require.NoError(t, conn.Close())
+	}
+	_, err = f.admin.Exec(`SELECT pg_terminate_backend(pid) FROM unnest($1::int[]) AS pid`, pq.Array(sessions))
+	require.NoError(t, err)
+	// A session leaves pg_stat_activity before its socket is closed. A statement that is sent in between gets
+	// a reset, and no pool may repeat it.
+	for range conns {
+		socket := <-sockets
+		require.NoError(t, socket.SetReadDeadline(time.Now().Add(patience)))
+		_, err := io.Copy(io.Discard, socket)
+		require.NoError(t, err)
+	}
+	require.Equal(t, len(conns), f.pool.Stats().Idle)
+	require.NoError(t, f.open(t).exec(t.Context(), insert("a")))
+	require.Equal(t, []string{"a"}, f.committed(t))
 }
 
 func TestA29_CancellationOutsideIsThatOfThePool(t *testing.T) {
