@@ -31,6 +31,7 @@ type handler struct {
 	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
 	concurrent chan struct{}                     // closed at the first concurrent delivery
 	ending     chan struct{}                     // closed when the subscription is about to end
+	finished   chan struct{}                     // closed when the subscription stops waiting for running handlers
 	stopped    chan struct{}                     // closed when the handler receives no more messages
 	halted     chan struct{}                     // closed if the handler must stop; see onSubscriberTx
 

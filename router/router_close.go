@@ -3,6 +3,8 @@ package router
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -115,6 +117,23 @@ func (r *Router) beginClosing() {
 }
 
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.asked) }
+
+// awaitGroupMembers waits until no handler of a Kafka topic is running, or until the timeout. Each of those
+// subscriptions is a group member. The departure of a member starts a rebalance, which would cancel the other handlers.
+func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
+	r.mu.Lock()
+	handlers := slices.Collect(maps.Keys(r.handlers))
+	handlers = slices.DeleteFunc(handlers, func(h *handler) bool { return !h.plan.transport.Records })
+	r.mu.Unlock()
+	for _, h := range handlers {
+		select {
+		case <-h.finished:
+		case <-h.stopped:
+		case <-timeout:
+			return
+		}
+	}
+}
 
 // release closes the subscribers and the handlers' publishers, and waits until the subscriptions
 // have ended. It waits at most one second longer than the close timeout, even if application code

@@ -62,10 +62,14 @@ func (s *subscription) run(ctx context.Context) {
 	if s.stored != nil {
 		r.drains.Go(func() { s.drain(s.stored) })
 	}
+	inTime := s.awaitSettled(timeout)
+	if close(s.finished); inTime && s.plan.transport.Records && r.isClosing() {
+		r.awaitGroupMembers(timeout)
+	}
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
 	// after the ack. Canceling the subscriber's context would abort that commit, so a graceful
 	// shutdown stops such a subscriber with Close instead.
-	commits := s.awaitSettled(timeout) && s.subscriberTx.Joins() && r.isClosing()
+	commits := inTime && s.subscriberTx.Joins() && r.isClosing()
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
