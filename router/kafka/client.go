@@ -1,11 +1,17 @@
 package kafka
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // ErrClosed is returned by a publisher or subscriber that has been closed.
@@ -33,12 +39,71 @@ func validateTopic(topic string) error {
 	return nil
 }
 
-// defaultOptions returns the options that the publisher and the subscriber share. Like watermill-kafka,
-// both let the broker create a missing topic if its configuration allows that.
+// metadataMaxAge is how long a client can miss new partitions.
+const metadataMaxAge = 30 * time.Second
+
+// defaultOptions returns the options that the publisher and the subscriber share.
 func defaultOptions(brokers []string) []kgo.Opt {
 	seeds := make([]string, len(brokers))
 	for i, address := range brokers {
 		seeds[i] = strings.TrimSpace(address)
 	}
-	return []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.ClientID("watermill"), kgo.AllowAutoTopicCreation()}
+	return []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.ClientID("watermill")}
+}
+
+const (
+	// firstBrokerWait is how long askAny waits for one broker before it asks all others.
+	firstBrokerWait = 250 * time.Millisecond
+	// askTimeout limits each request of askAny.
+	askTimeout = 30 * time.Second
+)
+
+// askAny returns the first response to a metadata request, and the index of its sender in brokers. The client
+// itself tries brokers in turn, so a broker that hangs would look like an outage.
+func askAny(ctx context.Context, brokers []*kgo.Broker, request kmsg.MetadataRequest) (_ *kmsg.MetadataResponse, sender int, err error) {
+	type result struct {
+		response kmsg.Response
+		sender   int
+		err      error
+	}
+	results := make(chan result, len(brokers))
+	ask := func(i int) {
+		// A slow request outlives the call, because canceling it would close a shared connection.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)
+		defer cancel()
+		own := request // the client sets its version
+		response, err := brokers[i].Request(ctx, &own)
+		results <- result{response, i, err}
+	}
+	order := rand.Perm(len(brokers))
+	go ask(order[0])
+	askOthers := sync.OnceFunc(func() {
+		for _, i := range order[1:] {
+			go ask(i)
+		}
+	})
+	defer time.AfterFunc(firstBrokerWait, askOthers).Stop()
+	for range brokers {
+		select {
+		case r := <-results:
+			if r.err == nil {
+				return r.response.(*kmsg.MetadataResponse), r.sender, nil
+			}
+			err = cmp.Or(err, r.err)
+			askOthers()
+		case <-ctx.Done():
+			return nil, 0, cmp.Or(err, ctx.Err())
+		}
+	}
+	return nil, 0, err
+}
+
+// allBrokers returns the brokers that the client knows. The seeds are included, because the others may have moved.
+func allBrokers(client *kgo.Client) []*kgo.Broker {
+	return append(client.DiscoveredBrokers(), client.SeedBrokers()...)
+}
+
+// noTopics requests only the cluster's metadata. A nil list would request all topics.
+func noTopics() kmsg.MetadataRequest {
+	return kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
 }

@@ -7,6 +7,20 @@ var (
 		Event:   "kafka_publisher_restarted",
 		Message: "The Kafka publisher has replaced its client",
 	}
+	// A publisher logs it at most once per minute.
+	logThrottled = logline.Info{
+		Event:   "kafka_publisher_throttled",
+		Message: "A Kafka quota delays the publisher",
+		Detail:  "Messages can time out. Their retries can store them twice.",
+		Remedy:  "Raise the producer's quota, or publish less.",
+	}
+	// A subscription logs it once, at its first record.
+	logBrokerTooOld = logline.Info{
+		Event:   "kafka_broker_too_old",
+		Message: "The Kafka broker is older than version 3.1",
+		Detail:  "Its records do not identify their topic. If a topic is recreated, the subscriber notices that only at its next commit, so it can reorder or skip records.",
+		Remedy:  "Upgrade the broker, or stop the consumers before you delete a topic.",
+	}
 	// The subscription has joined its group, or the group has rebalanced.
 	logAssigned = logline.Info{
 		Event:   "kafka_partitions_assigned",

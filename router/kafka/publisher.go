@@ -12,7 +12,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -57,7 +56,7 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 		logger = watermill.NopLogger{}
 	}
 	cfg.Brokers, cfg.Options = slices.Clone(cfg.Brokers), slices.Clone(cfg.Options)
-	client, err := cfg.newClient()
+	client, err := cfg.newClient(logger)
 	if err != nil {
 		return nil, err
 	}
@@ -107,35 +106,12 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	if closed {
 		return ErrClosed
 	}
-	// Slower requests outlive the call, because canceling them would close their connections.
-	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.cfg.Timeout)
-	// The client's own Ping tries the brokers in turn, so one broker that hangs would look like an outage.
-	brokers := append(client.DiscoveredBrokers(), client.SeedBrokers()...)
-	results := make(chan error, len(brokers))
-	var requests sync.WaitGroup
-	for _, broker := range brokers {
-		requests.Go(func() {
-			_, err := broker.Request(detached, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
-			results <- err
-		})
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
+	defer cancel()
+	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
+		return fmt.Errorf("kafka: no broker is available: %w", err)
 	}
-	go func() {
-		requests.Wait()
-		cancel()
-	}()
-	var first error
-	for range brokers {
-		select {
-		case err := <-results:
-			if err == nil {
-				return nil
-			}
-			first = cmp.Or(first, err)
-		case <-ctx.Done():
-			first = cmp.Or(first, ctx.Err())
-		}
-	}
-	return fmt.Errorf("kafka: no broker is available: %w", first)
+	return nil
 }
 
 // enter registers a call that Close must wait for. It returns false if the publisher is closed.
@@ -172,7 +148,7 @@ func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 		return
 	}
 	old.Close() // first, because a metrics hook can serve only one client at a time
-	client, err := p.cfg.newClient()
+	client, err := p.cfg.newClient(p.logger)
 	if err == nil { // NewPublisher has validated the same configuration
 		p.client = client
 	}

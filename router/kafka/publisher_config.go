@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -22,7 +23,7 @@ type PublisherConfig struct {
 	Marshaler Marshaler
 	// Timeout is how long a message waits for Kafka's acknowledgment. Keep it below the forwarder's
 	// PublishTimeout. After a timeout, the messages of that partition wait only a fortieth of this time,
-	// until the partition acknowledges a record. Defaults to 10 seconds.
+	// until the partition acknowledges a record or has had no failure for five times this time. Defaults to 10 seconds.
 	Timeout time.Duration
 	// Options configure the franz-go client, for example with TLS, SASL or compression. They override
 	// the publisher's defaults, but cannot disable idempotence or lower the required acknowledgments.
@@ -33,17 +34,23 @@ type PublisherConfig struct {
 const defaultMessageMaxBytes = 1<<20 + 12
 
 // newClient returns a client that has not connected yet.
-func (c PublisherConfig) newClient() (*kgo.Client, error) {
-	client, err := kgo.NewClient(slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
+func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client, error) {
+	options := slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
+		kgo.AllowAutoTopicCreation(), // as in watermill-kafka
 		kgo.RecordPartitioner(&saramaPartitioner{}),
-		kgo.WithHooks(partitionHook{}),
+		kgo.WithHooks(partitionHook{}, &throttleHook{logger: logger}),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), // as in watermill-kafka
 		kgo.ProducerBatchMaxBytes(defaultMessageMaxBytes),
 		kgo.ProducerLinger(0),                      // callers wait for each record
 		kgo.MetadataMinAge(250 * time.Millisecond), // finds a new leader well within Timeout
 		// Without this option, records that have timed out would accumulate during an outage.
 		kgo.AllowIdempotentProduceCancellation(),
-	}, c.Options)...)
+	}, c.Options)
+	// Publishers that count different numbers of partitions send a key to different partitions.
+	if fresh := append([]kgo.Opt{kgo.MetadataMaxAge(metadataMaxAge)}, options...); kgo.ValidateOpts(fresh...) == nil {
+		options = fresh // otherwise Options has a higher kgo.MetadataMinAge
+	}
+	client, err := kgo.NewClient(options...)
 	if err != nil { // franz-go rejects fewer acknowledgments and transactions in combination with these defaults
 		return nil, fmt.Errorf("kafka: PublisherConfig.Brokers or Options is invalid for an idempotent publisher without transactions: %w", err)
 	}

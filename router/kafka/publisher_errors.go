@@ -8,7 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -35,6 +37,8 @@ func (p *Publisher) classify(publications []publication) []error {
 		case err == nil:
 			continue
 		case isClassified(err):
+		case errors.Is(err, kerr.InvalidRecord) && pub.record.Key == nil:
+			err = outboxstore.Rejected(fmt.Errorf("the record has no key, which a compacted topic requires; call outboxstore.SetOrderingKey: %w", err))
 		case rejectsBatch(err), errors.Is(err, kerr.InvalidTopicException):
 			err = outboxstore.Rejected(err)
 		case pub.msg.Context().Err() != nil: // the caller cannot wait for a ping
@@ -42,7 +46,7 @@ func (p *Publisher) classify(publications []publication) []error {
 		case outage() != nil:
 			err = outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outage()))
 		case errors.Is(err, context.DeadlineExceeded) && pub.partition.Load() != nil:
-			err = outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d: %w", delivery.ErrPartitionUnavailable, pub.partition.Load(), err))
+			err = outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d, and the producer's quota: %w", delivery.ErrPartitionUnavailable, pub.partition.Load(), err))
 		default:
 			err = outboxstore.Busy(err)
 		}
@@ -70,4 +74,22 @@ func isClassified(err error) bool {
 
 func matchesAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
+
+// throttleHook reports a quota, which otherwise looks like a slow partition.
+type throttleHook struct {
+	logger watermill.LoggerAdapter
+
+	mu     sync.Mutex
+	logged time.Time
+}
+
+// OnBrokerThrottle implements [kgo.HookBrokerThrottle].
+func (h *throttleHook) OnBrokerThrottle(broker kgo.BrokerMetadata, delay time.Duration, _ bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.logged) >= time.Minute {
+		h.logged = time.Now()
+		logThrottled.Log(h.logger, watermill.LogFields{"broker": broker.NodeID, "delay": delay.String()})
+	}
 }

@@ -18,12 +18,13 @@ import (
 
 // publication is one message of a publish call.
 type publication struct {
-	msg    *message.Message
-	record kgo.Record
-	next   *publication // the call's next message with the same key
-	alone  bool         // whether the record must have a separate batch
-	resent bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
-	err    error
+	msg     *message.Message
+	record  kgo.Record
+	next    *publication // the call's next message with the same key
+	alone   bool         // whether the record must have a separate batch
+	resent  bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
+	unknown bool         // whether it has waited for its topic to appear
+	err     error
 
 	// These fields describe the latest attempt.
 	client    *kgo.Client
@@ -112,6 +113,7 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	pub.client.Produce(ctx, &record, func(r *kgo.Record, err error) {
 		if err == nil {
 			topic.stalled.Delete(r.Partition)
+			topic.missing.Store(false)
 		}
 		topic.inFlight.Release(units)
 		cancel()
@@ -121,17 +123,24 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 
 // await waits for the result of a record that has been sent, and sets pub.err if it fails.
 func (p *Publisher) await(pub *publication) {
+	timedOut := false
 	defer func() {
 		if pub.abandon != nil {
 			pub.abandon() // a late copy could follow the key's next records from another publisher
 		}
-		if partition := pub.partition.Load(); partition != nil && pub.err != nil && time.Until(pub.deadline) <= 0 {
-			pub.topic.stalled.Store(partition, true)
+		if !timedOut && (pub.err == nil || pub.topic == nil || time.Until(pub.deadline) > 0) {
+			return
+		}
+		if partition := pub.partition.Load(); partition != nil {
+			pub.topic.stalled.Store(partition, time.Now().Add(stalledTimeouts*p.cfg.Timeout))
+		} else if pub.unknown {
+			pub.topic.missing.Store(true)
+			pub.err = kerr.UnknownTopicOrPartition
 		}
 	}()
 	for began := time.Now(); pub.err == nil; {
 		wait := time.Until(pub.deadline)
-		if _, stalled := pub.topic.stalled.Load(pub.partition.Load()); stalled {
+		if pub.topic.isStalled(pub.partition.Load()) {
 			wait = min(wait, p.cfg.Timeout/stalledDivisor-time.Since(began))
 		}
 		select {
@@ -144,7 +153,7 @@ func (p *Publisher) await(pub *publication) {
 		case <-pub.msg.Context().Done():
 			pub.err = pub.msg.Context().Err()
 		case <-time.After(wait):
-			pub.err = context.DeadlineExceeded
+			pub.err, timedOut = context.DeadlineExceeded, true
 		}
 	}
 }
@@ -164,7 +173,11 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		// The topic was deleted or recreated. Purging it from the client would reuse sequence numbers, and
 		// Kafka could then discard new records as duplicates.
 		p.replaceClient(pub.client, err)
-	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() != nil && !pub.resent:
+	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() == nil:
+		// The client gives up after about a second, but a busy broker needs longer to create a topic.
+		pub.unknown = true
+		return !pub.topic.missing.Load()
+	case errors.Is(err, kerr.UnknownTopicOrPartition) && !pub.resent:
 		// The client counts these errors until the partition's next success. After earlier failures, a single
 		// response from before the topic was recreated therefore fails the record.
 		pub.resent = true

@@ -4,6 +4,8 @@ import (
 	"context"
 	"math"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/semaphore"
@@ -13,13 +15,25 @@ import (
 type publishTopic struct {
 	// Each record in flight holds one unit. A record that must have a separate batch holds all units.
 	inFlight *semaphore.Weighted
-	// stalled is the set of partitions that have acknowledged no record since a timeout.
+	// stalled has the partitions that have acknowledged no record since a timeout, and when each mark expires.
 	stalled sync.Map
+	// missing is set if the topic did not appear within a message's timeout. Later messages do not wait for it.
+	missing atomic.Bool
 }
 
-// stalledDivisor shortens the wait for a stalled partition to this fraction of Timeout. Otherwise that
-// partition's messages would occupy all of a forwarder's workers.
-const stalledDivisor = 40
+const (
+	// stalledDivisor shortens the wait for a stalled partition to this fraction of Timeout. Otherwise that
+	// partition's messages would occupy all of a forwarder's workers.
+	stalledDivisor = 40
+	// stalledTimeouts is how long a partition counts as stalled after its last failure, as a multiple of Timeout.
+	// After an outage, the short wait may not suffice to connect.
+	stalledTimeouts = 5
+)
+
+func (t *publishTopic) isStalled(partition any) bool {
+	expiry, ok := t.stalled.Load(partition)
+	return ok && time.Now().Before(expiry.(time.Time))
+}
 
 // route returns the current client and the state of a topic.
 func (p *Publisher) route(name string) (*kgo.Client, *publishTopic) {

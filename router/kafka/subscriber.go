@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.opentelemetry.io/otel/metric"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
@@ -108,9 +109,9 @@ func (c SubscriberConfig) clientOptions() []kgo.Opt {
 		kgo.ConsumeStartOffset(atStart), kgo.ConsumeResetOffset(atStart),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.FetchMaxBytes(4 << 20),
-		kgo.FetchMaxWait(250 * time.Millisecond),                              // a resumed partition waits for the current fetch
-		kgo.SessionTimeout(10 * time.Second),                                  // as in watermill-kafka
-		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(30 * time.Second), // to find new leaders and partitions
+		kgo.FetchMaxWait(250 * time.Millisecond),                            // a resumed partition waits for the current fetch
+		kgo.SessionTimeout(10 * time.Second),                                // as in watermill-kafka
+		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(metadataMaxAge), // to find new leaders and partitions
 		// watermill-kafka cannot join a group that rebalances cooperatively.
 		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.StickyBalancer()),
 	}, c.Options)
@@ -166,6 +167,8 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 // Subscribe joins the consumer group, and consumes topic until ctx is canceled or the subscriber is
 // closed. Subscriptions to the same topic divide its partitions among them.
 //
+// If the topic is missing, Subscribe lets the broker create it. A topic that is deleted later is not created again.
+//
 // Subscribe returns an error if no broker answers. Later failures are retried indefinitely.
 func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	if err := validateTopic(topic); err != nil {
@@ -218,8 +221,8 @@ func (s *Subscriber) Close() error {
 	return nil
 }
 
-// Ping returns an error if no broker answers, or if a subscription cannot join its group or read its
-// topic. The router's readiness check calls Ping.
+// Ping returns an error if no broker answers. It also fails until each subscription has joined its group,
+// and while a subscription cannot read its topic or commit its offsets. The router's readiness check calls Ping.
 func (s *Subscriber) Ping(ctx context.Context) error {
 	s.open.mu.Lock()
 	closed, all := s.open.closed, slices.Collect(maps.Keys(s.open.all))
@@ -228,37 +231,50 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 		return ErrClosed
 	}
 	if len(all) == 0 {
-		_, err := s.clusterID(ctx)
+		_, err := s.contact(ctx, noTopics())
 		return err
 	}
+	var pings errgroup.Group
 	for _, q := range all {
-		if m := q.member.Load(); m != nil {
-			if err := m.ping(ctx); err != nil && q.ctx.Err() == nil {
+		pings.Go(func() error {
+			err := errNotJoined
+			if m := q.member.Load(); m != nil {
+				err = m.ping(ctx)
+			}
+			if err != nil && q.ctx.Err() == nil {
 				return fmt.Errorf("kafka: topic %q is not being consumed: %w", q.topic, err)
 			}
-		}
+			return nil
+		})
 	}
-	return nil
+	return pings.Wait()
 }
 
-func (s *Subscriber) clusterID(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+// bootstrap is the result of the first contact with a cluster.
+type bootstrap struct {
+	cluster   string // the cluster's ID
+	seeds     []string
+	answering string // the seed that answered first
+}
+
+// contact sends a request to the seed brokers, with a client that does not join the group.
+func (s *Subscriber) contact(ctx context.Context, request kmsg.MetadataRequest) (b bootstrap, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	client, err := s.cfg.idleClient(ctx)
 	if err != nil {
-		return "", err
+		return b, err
 	}
 	defer client.Close()
-	if err := client.Ping(ctx); err != nil { // tries every broker once
-		return "", fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
+	response, sender, err := askAny(ctx, client.SeedBrokers(), request)
+	if err != nil {
+		return b, fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
 	}
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all topics
-	response, err := request.RequestWith(ctx, client)
-	if err != nil || response.ClusterID == nil {
-		return "", err
+	b.seeds = client.OptValue(kgo.SeedBrokers).([]string)
+	if b.answering = b.seeds[sender]; response.ClusterID != nil {
+		b.cluster = *response.ClusterID
 	}
-	return *response.ClusterID, nil
+	return b, nil
 }
 
 // TransportProperties implements [transport.Describer].

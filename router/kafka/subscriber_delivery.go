@@ -11,6 +11,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
@@ -29,14 +30,16 @@ type subscription struct {
 	ctx    context.Context // parent of the message contexts
 	cancel context.CancelFunc
 
+	bootstrap
 	rules           transport.RecordRules
-	cluster         string // the cluster's ID
-	keepsUnreadable bool   // the router stores records that cannot be decoded
+	keepsUnreadable bool // the router stores records that cannot be decoded
 	suspension      *transport.Suspension
 
-	idNotice       sync.Once   // see setID
-	switched       atomic.Bool // a partition has started from a foreign commit; see member.isForeign
-	switchReported atomic.Bool
+	topicExisted    atomic.Bool // see topicRequest
+	withoutTopicIDs atomic.Bool // the broker is older than Kafka 3.1
+	idNotice        sync.Once   // see setID
+	switched        atomic.Bool // a partition has started from a foreign commit; see member.isForeign
+	switchReported  atomic.Bool
 
 	scheduler  *scheduler
 	member     atomic.Pointer[member] // nil until connect has succeeded
@@ -63,10 +66,16 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 }
 
 func (q *subscription) connect() (err error) {
-	if q.cluster, err = q.clusterID(q.ctx); err != nil {
+	if q.bootstrap, err = q.contact(q.ctx, q.topicRequest()); err != nil {
 		return err
 	}
-	return q.join()
+	return q.join(q.answering) // a silent seed would delay the first assignment
+}
+
+// topicRequest requests the topic's metadata. As in watermill-kafka, the broker may create a missing topic. A
+// deleted topic is not created again, because its operator may be about to create it with other settings.
+func (q *subscription) topicRequest() kmsg.MetadataRequest {
+	return kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &q.topic}}, AllowAutoTopicCreation: !q.topicExisted.Load()}
 }
 
 // run returns when the subscription has ended.
@@ -87,7 +96,7 @@ func (q *subscription) run() {
 			break
 		}
 		// A franz-go client does not follow a topic that is recreated.
-		if err := q.join(); err != nil {
+		if err := q.join(q.seeds...); err != nil {
 			logConsumeFailed.Log(q.logger, err, q.fields())
 			break
 		}

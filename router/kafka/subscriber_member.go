@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -37,13 +37,17 @@ type member struct {
 	decompressor decompressor
 
 	releasing  sync.Mutex
-	committing sync.Mutex // held from reading the positions to the broker's response
+	committing sync.Mutex  // held from reading the positions to the broker's response
+	deleted    atomic.Bool // see checkCommits
 
-	mu       sync.Mutex
-	assigned map[int32]*assignment
-	topicID  topicID
-	groupErr error
-	logged   map[string]time.Time // see isNew
+	mu            sync.Mutex
+	assigned      map[int32]*assignment
+	topicID       topicID
+	joined        bool // the group has sent an assignment, which can be empty
+	groupErr      error
+	commitErr     error
+	failedCommits int                  // in a row
+	logged        map[string]time.Time // see isNew
 }
 
 // assignment is an assigned partition. The member's mutex guards its own fields.
@@ -61,43 +65,8 @@ type assignment struct {
 // topicID is zero before Kafka 3.1.
 type topicID [16]byte
 
-const (
-	commitPrefix = "cluster "
-	// switchedPrefix keeps a commit foreign until the switch is reported, which needs a record without an ID.
-	switchedPrefix = "switched "
-)
-
-// commitMetadata names the topic in a commit. Most brokers store commits by the topic's name, so
-// they would apply a late commit for a deleted topic to its successor.
-func (m *member) commitMetadata() string {
-	switch {
-	case m.topicID == topicID{}:
-		return ""
-	case m.switched.Load() && !m.switchReported.Load():
-		return switchedPrefix + m.topicMetadata()
-	}
-	return m.topicMetadata()
-}
-
-func (m *member) topicMetadata() string { return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:]) }
-
-func (m *member) metadataPrefix() string { return commitPrefix + m.cluster + " topic " }
-
-// isStale reports whether a commit belongs to a deleted topic. A commit from another cluster is
-// valid, because a mirroring tool has translated it. The caller holds the mutex.
-func (m *member) isStale(metadata string) bool {
-	metadata = strings.TrimPrefix(metadata, switchedPrefix)
-	return m.topicID != topicID{} && strings.HasPrefix(metadata, m.metadataPrefix()) && metadata != m.topicMetadata()
-}
-
-// isForeign reports whether a has started from the commit of another client, such as watermill-kafka.
-// The caller holds the mutex.
-func (m *member) isForeign(a *assignment) bool {
-	return a.resumed && m.topicID != topicID{} && !strings.HasPrefix(a.metadata, commitPrefix)
-}
-
-// join gives the subscription a new member.
-func (q *subscription) join() error {
+// join gives the subscription a new member. Its client gets the remaining seeds later; see [member.run].
+func (q *subscription) join(seeds ...string) error {
 	ctx, abort := context.WithCancel(context.Background())
 	m := &member{subscription: q, abort: abort, created: make(chan struct{}), assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
 	m.decompressor.inner = q.options.decompressor
@@ -106,7 +75,7 @@ func (q *subscription) join() error {
 		options = append(options, kgo.InstanceID(q.options.instanceID+"."+q.topic))
 	}
 	client, err := kgo.NewClient(append(options,
-		kgo.WithContext(ctx), kgo.ConsumerGroup(q.cfg.ConsumerGroup), kgo.ConsumeTopics(q.topic),
+		kgo.SeedBrokers(seeds...), kgo.WithContext(ctx), kgo.ConsumerGroup(q.cfg.ConsumerGroup), kgo.ConsumeTopics(q.topic),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // franz-go would skip deleted records silently
 		kgo.KeepControlRecords(),                    // so that the offset passes a final transaction marker
@@ -137,6 +106,11 @@ func (m *member) run() {
 			m.monitor(ctx)
 		}
 	})
+	background.Go(func() {
+		if timeutil.Sleep(ctx, metadataMaxAge) {
+			_ = m.client.UpdateSeedBrokers(m.seeds...) // an earlier client has accepted them
+		}
+	})
 	m.fetch()
 	cancel()
 	defer m.abort()
@@ -156,7 +130,8 @@ func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[str
 	logAssigned.Log(m.logger, m.fields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.groupErr = nil
+	m.joined, m.groupErr = true, nil
+	m.topicExisted.Store(true)
 	for _, number := range added[m.topic] {
 		one := map[string][]int32{m.topic: {number}}
 		if m.assigned[number] == nil {
@@ -254,33 +229,4 @@ func awaitIdle(ctx context.Context, stopped map[int32]*assignment, timeout time.
 		}
 	}
 	return true
-}
-
-// commit commits the positions that have changed.
-func (m *member) commit(ctx context.Context) {
-	m.committing.Lock()
-	defer m.committing.Unlock()
-	positions := map[int32]kgo.EpochOffset{}
-	m.mu.Lock()
-	for number, a := range m.assigned {
-		if position := m.scheduler.position(a.partition); position.Offset >= 0 && position.Offset != a.committed {
-			positions[number] = position
-		}
-	}
-	metadata := m.commitMetadata()
-	m.mu.Unlock()
-	if len(positions) == 0 {
-		return
-	}
-	limited, cancel := context.WithTimeout(ctx, m.step)
-	defer cancel()
-	accepted, err := commitOffsets(limited, m.client, m.topic, positions, metadata)
-	m.mu.Lock()
-	for _, number := range accepted {
-		m.assigned[number].committed = positions[number].Offset
-	}
-	m.mu.Unlock()
-	if err != nil && ctx.Err() == nil && m.isNew(logCommitFailed.Event, err) {
-		logCommitFailed.Log(m.logger, err, m.fields())
-	}
 }

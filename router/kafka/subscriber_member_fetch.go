@@ -18,7 +18,7 @@ import (
 
 // fetch passes records to the scheduler until the subscription ends or the topic is deleted.
 func (m *member) fetch() {
-	for m.ctx.Err() == nil {
+	for m.ctx.Err() == nil && !m.deleted.Load() {
 		switch {
 		case m.suspension.Active():
 			m.client.PauseFetchTopics(m.topic)
@@ -77,7 +77,7 @@ func (m *member) poll() (exists bool) {
 func (m *member) isDeleted(id topicID) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, m.step)
 	defer cancel()
-	current, err := findTopic(ctx, m.client, m.topic)
+	current, err := m.findTopic(ctx)
 	return errors.Is(err, kerr.UnknownTopicOrPartition) || err == nil && current != id
 }
 
@@ -89,7 +89,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	m.topicID = cmp.Or(m.topicID, id)
 	a := m.assigned[p.Partition]
 	if a != nil && len(p.Records) > 0 {
-		a.end, a.backlog = p.LastStableOffset, cmp.Or(a.backlog, p.HighWatermark)
+		a.end, a.backlog = p.HighWatermark, cmp.Or(a.backlog, p.HighWatermark)
 		if m.isForeign(a) {
 			m.switched.Store(true)
 		}
@@ -98,6 +98,9 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 		}
 	}
 	m.mu.Unlock()
+	if len(p.Records) > 0 && id == (topicID{}) && !m.withoutTopicIDs.Swap(true) {
+		logBrokerTooOld.Log(m.logger, m.fields())
+	}
 	switch {
 	case a == nil && errors.As(err, &truncated):
 		logOutOfRange.Log(logline.OrDefault(m.logger), err, m.fields().Add(watermill.LogFields{"partition": p.Partition}))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -14,22 +15,31 @@ import (
 func (m *member) monitor(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxStep)
 	defer cancel()
-	if _, err := findTopic(ctx, m.client, m.topic); err != nil {
+	if _, err := m.findTopic(ctx); err != nil {
 		m.logFailure(err)
 		return
 	}
 	assigned := m.assignments()
-	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), endOffset)
+	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), highWatermark)
 	if err != nil {
 		m.logFailure(err)
 	}
 	unread := slices.DeleteFunc(slices.Collect(maps.Keys(ends)), func(number int32) bool { return m.scheduler.position(assigned[number].partition).Offset >= 0 })
 	oldest, _ := listOffsets(ctx, m.client, m.topic, unread, oldestOffset) // a failure only overstates the lag
+	var failing []int32
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	for number, end := range ends {
 		a := assigned[number]
-		if a.end, a.oldest = end, oldest[number]; m.lagOf(a) == 0 {
+		if a.end, a.oldest = end, oldest[number]; a.err != nil {
+			failing = append(failing, number)
+		}
+	}
+	m.mu.Unlock()
+	readable, _ := listOffsets(ctx, m.client, m.topic, failing, stableOffset)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for number, end := range readable {
+		if a := assigned[number]; m.distance(a, end) == 0 {
 			a.err = nil // an empty fetch does not show that the partition has recovered
 		}
 	}
@@ -41,27 +51,37 @@ func (m *member) lag() map[int32]int64 {
 	lags := map[int32]int64{}
 	for number, a := range m.assigned {
 		if a.end >= 0 {
-			lags[number] = m.lagOf(a)
+			lags[number] = m.distance(a, a.end)
 		}
 	}
 	return lags
 }
 
-func (m *member) lagOf(a *assignment) int64 {
-	return max(a.end-max(m.scheduler.position(a.partition).Offset, a.oldest), 0)
+func (m *member) distance(a *assignment, end int64) int64 {
+	return max(end-max(m.scheduler.position(a.partition).Offset, a.oldest), 0)
 }
+
+var errNotJoined = errors.New("the subscription has not joined its consumer group yet")
+
+// maxFailedCommits lets readiness pass during a rebalance or a quick change of the group's coordinator.
+const maxFailedCommits = 5
 
 func (m *member) ping(ctx context.Context) error {
 	m.mu.Lock()
-	err := m.groupErr
+	err, joined := m.groupErr, m.joined
 	for _, a := range m.assigned {
 		err = cmp.Or(err, a.err)
+	}
+	if err == nil && m.failedCommits >= maxFailedCommits {
+		err = fmt.Errorf("the last %d commits of consumer group %q have failed: %w", m.failedCommits, m.cfg.ConsumerGroup, m.commitErr)
 	}
 	m.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	_, err = findTopic(ctx, m.client, m.topic)
+	if _, err = m.findTopic(ctx); err == nil && !joined { // the client does not join while the topic is missing
+		return errNotJoined
+	}
 	return err
 }
 

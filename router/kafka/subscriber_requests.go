@@ -11,36 +11,42 @@ import (
 )
 
 // findTopic returns the topic's ID. It fails unless a broker answers and the topic exists.
-func findTopic(ctx context.Context, client *kgo.Client, topic string) (id topicID, err error) {
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-	response, err := request.RequestWith(ctx, client)
+func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
+	response, _, err := askAny(ctx, allBrokers(m.client), m.topicRequest())
 	if err != nil {
 		return id, fmt.Errorf("no broker answers: %w", err)
 	}
 	for _, t := range response.Topics {
-		id, err = t.TopicID, kerr.ErrorForCode(t.ErrorCode)
+		if id, err = t.TopicID, kerr.ErrorForCode(t.ErrorCode); err == nil {
+			m.topicExisted.Store(true)
+		}
 	}
 	return id, err
 }
 
-// These timestamps select an offset in a ListOffsets request.
-const (
-	endOffset    = -1
-	oldestOffset = -2
+// offsetKind selects an offset in a ListOffsets request.
+type offsetKind struct {
+	timestamp int64
+	isolation int8
+}
+
+var (
+	oldestOffset  = offsetKind{timestamp: -2}
+	highWatermark = offsetKind{timestamp: -1}
+	stableOffset  = offsetKind{timestamp: -1, isolation: 1} // stops at the first open transaction
 )
 
 // listOffsets returns an offset for each partition that answers, and an error if any does not.
-func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitions []int32, timestamp int64) (offsets map[int32]int64, err error) {
+func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitions []int32, kind offsetKind) (offsets map[int32]int64, err error) {
 	offsets = map[int32]int64{}
 	if len(partitions) == 0 {
 		return offsets, nil
 	}
 	request := kmsg.NewPtrListOffsetsRequest()
-	request.IsolationLevel, request.Topics = 1, []kmsg.ListOffsetsRequestTopic{{Topic: topic}} // read committed
+	request.IsolationLevel, request.Topics = kind.isolation, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
 	for _, number := range partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = number, timestamp
+		p.Partition, p.Timestamp = number, kind.timestamp
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
 	response, err := request.RequestWith(ctx, client)
@@ -83,4 +89,24 @@ func commitOffsets(ctx context.Context, client *kgo.Client, topic string, positi
 			}
 		})
 	return accepted, err
+}
+
+// lacksCommit reports whether the group has no committed offset for at least one of the partitions.
+func lacksCommit(ctx context.Context, client *kgo.Client, group, topic string, partitions []int32) (lacks bool, err error) {
+	if len(partitions) == 0 {
+		return false, nil
+	}
+	request := kmsg.NewPtrOffsetFetchRequest()
+	request.Group, request.Topics = group, []kmsg.OffsetFetchRequestTopic{{Topic: topic, Partitions: partitions}}
+	response, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return false, err
+	}
+	err = kerr.ErrorForCode(response.ErrorCode)
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			lacks, err = lacks || p.Offset < 0, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+		}
+	}
+	return lacks && err == nil, err
 }

@@ -115,7 +115,7 @@ func TestSubscriberAppliesMaxDecompressBatchBytes(t *testing.T) {
 		case <-messages:
 			return true
 		default:
-			return subscriber.Ping(t.Context()) != nil
+			return s.log.Has("error", "kafka_consume_failed") && subscriber.Ping(t.Context()) != nil
 		}
 	})
 	require.ErrorIs(t, subscriber.Ping(t.Context()), kgo.ErrMaxDecompress)

@@ -1,0 +1,120 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+)
+
+const (
+	commitPrefix = "cluster "
+	// switchedPrefix keeps a commit foreign until the switch is reported, which needs a record without an ID.
+	switchedPrefix = "switched "
+)
+
+// commitMetadata names the topic in a commit. Most brokers store commits by the topic's name, so
+// they would apply a late commit for a deleted topic to its successor.
+func (m *member) commitMetadata() string {
+	switch {
+	case m.topicID == topicID{}:
+		return ""
+	case m.switched.Load() && !m.switchReported.Load():
+		return switchedPrefix + m.topicMetadata()
+	}
+	return m.topicMetadata()
+}
+
+func (m *member) topicMetadata() string { return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:]) }
+
+func (m *member) metadataPrefix() string { return commitPrefix + m.cluster + " topic " }
+
+// isStale reports whether a commit belongs to a deleted topic. A commit from another cluster is
+// valid, because a mirroring tool has translated it. The caller holds the mutex.
+func (m *member) isStale(metadata string) bool {
+	metadata = strings.TrimPrefix(metadata, switchedPrefix)
+	return m.topicID != topicID{} && strings.HasPrefix(metadata, m.metadataPrefix()) && metadata != m.topicMetadata()
+}
+
+// isForeign reports whether a has started from the commit of another client, such as watermill-kafka.
+// The caller holds the mutex.
+func (m *member) isForeign(a *assignment) bool {
+	return a.resumed && m.topicID != topicID{} && !strings.HasPrefix(a.metadata, commitPrefix)
+}
+
+// commit commits the positions that have changed.
+func (m *member) commit(ctx context.Context) {
+	m.committing.Lock()
+	defer m.committing.Unlock()
+	if m.deleted.Load() {
+		return
+	}
+	err := m.commitPositions(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	m.mu.Lock()
+	if m.commitErr = err; err == nil {
+		m.failedCommits = 0
+	} else {
+		m.failedCommits++
+	}
+	m.mu.Unlock()
+	if err != nil && m.isNew(logCommitFailed.Event, err) {
+		logCommitFailed.Log(m.logger, err, m.fields())
+	}
+}
+
+func (m *member) commitPositions(ctx context.Context) error {
+	positions := map[int32]kgo.EpochOffset{}
+	m.mu.Lock()
+	for number, a := range m.assigned {
+		if position := m.scheduler.position(a.partition); position.Offset >= 0 && position.Offset != a.committed {
+			positions[number] = position
+		}
+	}
+	metadata := m.commitMetadata()
+	m.mu.Unlock()
+	if len(positions) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.step)
+	defer cancel()
+	if m.withoutTopicIDs.Load() {
+		if err := m.checkCommits(ctx); err != nil || m.deleted.Load() {
+			return err
+		}
+	}
+	accepted, err := commitOffsets(ctx, m.client, m.topic, positions, metadata)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, number := range accepted {
+		m.assigned[number].committed = positions[number].Offset
+	}
+	return err
+}
+
+var errCommitsGone = errors.New("the group's committed offsets are gone")
+
+// checkCommits ends the member if its topic was deleted. Before Kafka 3.1, fetching continues at the old
+// offsets in a recreated topic. The only sign is that the broker has deleted the group's offsets.
+func (m *member) checkCommits(ctx context.Context) error {
+	var committed []int32
+	m.mu.Lock()
+	for number, a := range m.assigned {
+		if a.committed >= 0 {
+			committed = append(committed, number)
+		}
+	}
+	m.mu.Unlock()
+	gone, err := lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
+	if gone {
+		m.deleted.Store(true)
+		logTopicDeleted.Log(logline.OrDefault(m.logger), errCommitsGone, m.fields())
+	}
+	return err
+}

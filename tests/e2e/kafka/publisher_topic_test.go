@@ -1,0 +1,97 @@
+package kafka_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router/kafka"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+)
+
+func TestC15_FirstPublishWaitsForANewTopic(t *testing.T) {
+	t.Parallel()
+	topic := kafkatest.NewFake(t, 1)
+	topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Metadata}, Topic: topic.Name, Err: kerr.UnknownTopicOrPartition, Count: 12})
+	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: fixture.Timeout, Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond)}})
+	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1", "a/2")...))
+	pubRequire(t, topic, "a/1", "a/2")
+}
+
+// Otherwise the messages of a missing topic would occupy a forwarder's workers.
+func TestC15_OnlyTheFirstPublishWaitsForAMissingTopic(t *testing.T) {
+	t.Parallel()
+	topic, unbuffered := kafkatest.NewFake(t, 1), make(pubUnbuffered, 1000)
+	topic.Delete(t)
+	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: pubTimeout, Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.WithHooks(unbuffered)}})
+	var sent int
+	for range 2 {
+		before := len(unbuffered)
+		err := p.Publish(topic.Name, pubMessages("missing")...)
+		require.ErrorIs(t, err, kerr.UnknownTopicOrPartition)
+		require.ErrorIs(t, err, outboxstore.ErrBusy)
+		sent = len(unbuffered) - before
+	}
+	require.LessOrEqual(t, sent, 3, "the second message is not sent until its timeout")
+	topic.Create(t)
+	pubRetry(t, p, topic, "1")
+	pubRequire(t, topic, "1")
+}
+
+func TestC15_PartitionDoesNotStayStalledAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	const timeout = 400 * time.Millisecond
+	topic := kafkatest.NewFake(t, 1)
+	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: timeout})
+	pubRetry(t, p, topic, "a/0")
+	topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: -1})
+	require.EventuallyWithT(t, func(t *assert.CollectT) { // a slow ping looks like an outage
+		assert.ErrorContains(t, p.Publish(topic.Name, pubMessages("a/1")...), "replicas of partition 0, and the producer's quota")
+	}, fixture.Timeout, 10*time.Millisecond)
+	time.Sleep(5 * timeout)
+	// The mark would end the wait after a fortieth of the timeout, before the context expires.
+	ctx, cancel := context.WithTimeout(t.Context(), timeout/2)
+	defer cancel()
+	msg := pubMessages("a/1")[0]
+	msg.SetContext(ctx)
+	require.Error(t, p.Publish(topic.Name, msg))
+	require.Error(t, ctx.Err())
+}
+
+func TestC15_CompactedTopicNamesTheMissingKey(t *testing.T) {
+	t.Parallel()
+	topic := kafkatest.NewFake(t, 1)
+	topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.InvalidRecord, Count: -1})
+	p := pubOpen(t, topic, kafka.PublisherConfig{})
+	err := p.Publish(topic.Name, pubMessages("1")...)
+	require.ErrorIs(t, err, outboxstore.ErrRejected)
+	require.ErrorContains(t, err, "no key, which a compacted topic requires")
+	require.NotContains(t, p.Publish(topic.Name, pubMessages("a/1")...).Error(), "no key")
+}
+
+func TestPublisherLogsAQuota(t *testing.T) {
+	t.Parallel()
+	topic, log := kafkatest.NewFake(t, 1), testlog.New()
+	topic.Fake.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		topic.Fake.KeepControl()
+		produced, response := r.(*kmsg.ProduceRequest).Topics[0], r.ResponseKind().(*kmsg.ProduceResponse)
+		response.ThrottleMillis = 1
+		response.Topics = []kmsg.ProduceResponseTopic{{Topic: produced.Topic, TopicID: produced.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{kmsg.NewProduceResponseTopicPartition()}}}
+		return response, nil, true
+	})
+	p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: topic.Brokers}, log)
+	require.NoError(t, err)
+	defer p.Close()
+	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1", "a/2", "a/3")...))
+	require.Equal(t, 1, log.Count("info", "kafka_publisher_throttled"), "%s", log)
+}
