@@ -16,10 +16,21 @@ type disconnector struct {
 	last       atomic.Pointer[introspect.AMQPConn] // the last connection that disconnect closed
 }
 
+// disconnectTimeout limits the wait for the broker to confirm that a connection is closed.
+const disconnectTimeout = time.Second
+
+// disconnect implements [Traits.Disconnect].
 func (d *disconnector) disconnect() {
-	if conn := d.current(); conn != nil && !conn.IsClosed() {
-		d.last.Store(&conn)
-		_ = conn.CloseDeadline(time.Now().Add(time.Second)) // the socket is closed even after an error
+	conn := d.current()
+	if conn == nil || conn.IsClosed() {
+		return
+	}
+	d.last.Store(&conn)
+	_ = conn.CloseDeadline(time.Now().Add(disconnectTimeout)) // the socket is closed even after an error
+	// CloseDeadline returns immediately if another goroutine has begun to close the connection. Until
+	// that goroutine has finished, a nack can still reach the broker.
+	for deadline := time.Now().Add(3 * disconnectTimeout); !conn.IsClosed() && time.Now().Before(deadline); {
+		time.Sleep(time.Millisecond)
 	}
 }
 
