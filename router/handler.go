@@ -33,6 +33,7 @@ type handler struct {
 	ending     chan struct{}                     // closed when the subscription is about to end
 	finished   chan struct{}                     // closed when the subscription stops waiting for running handlers
 	stopped    chan struct{}                     // closed when the handler receives no more messages
+	drained    chan struct{}                     // closed when the subscriber has closed its message channel
 	halted     chan struct{}                     // closed if the handler must stop; see onSubscriberTx
 
 	resolved  atomic.Bool  // plan is set

@@ -77,6 +77,7 @@ type Router struct {
 	subscribers     []message.Subscriber // closed at shutdown
 	closePublishers []func() error
 	rescues         []<-chan struct{} // each is closed when a subscriber has finished its rescue
+	discarding      []discarding      // see awaitDiscarding
 	failures        []error           // startup errors, returned by Run or RunHandlers
 }
 

@@ -153,6 +153,7 @@ func (r *Router) release() error {
 		// Watermill's, cannot be closed during Subscribe. The contexts of those calls are already
 		// canceled, so they should return soon.
 		await(begin(r.subscribing.Wait), min(r.cfg.CloseTimeout/8, 2*time.Second))
+		r.awaitDiscarding(min(r.cfg.CloseTimeout/8, 2*time.Second))
 		r.closeInTurn(subscribers, r.cfg.CloseTimeout/4)
 		r.drains.Wait()
 	})

@@ -391,6 +391,9 @@ func (s *subscription) drain(in <-chan *message.Message) {
 	for msg := range in {
 		s.requeue(msg)
 	}
+	if in == s.in {
+		close(s.drained)
+	}
 	if awaitReconnect := s.plan.transport.AwaitReconnect; awaitReconnect != nil && in == s.in {
 		awaitReconnect(s.router.cfg.CloseTimeout / 4)
 	}

@@ -91,7 +91,10 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 
 func (g *guard) newSubscription(ctx context.Context, topic string) *subscription {
 	s := &subscription{
-		handler:    &handler{router: g.router, policy: g.router.handlerPolicy(), concurrent: make(chan struct{}), ending: make(chan struct{}), finished: make(chan struct{}), stopped: make(chan struct{}), halted: make(chan struct{})},
+		handler: &handler{
+			router: g.router, policy: g.router.handlerPolicy(), concurrent: make(chan struct{}), halted: make(chan struct{}),
+			ending: make(chan struct{}), finished: make(chan struct{}), stopped: make(chan struct{}), drained: make(chan struct{}),
+		},
 		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 		prepared: make(chan struct{}),
 	}

@@ -177,8 +177,45 @@ func (h *handler) disconnect(msg *message.Message) {
 // subscriber could nack a prefetched message before the router receives it.
 func (s *subscription) abandon() {
 	s.cancel()
+	s.delayClose()
 	if t, r := &s.plan.transport, s.router; t.Disconnect != nil && t.Requeue == nil && (!r.IsRunning() || r.isClosing()) {
 		t.Disconnect()
+	}
+}
+
+// discarding is a canceled subscription whose subscriber discards its current message when it is closed.
+type discarding struct {
+	drained    <-chan struct{}
+	disconnect func()
+}
+
+// delayClose registers a canceled subscription for awaitDiscarding.
+func (s *subscription) delayClose() {
+	t, r := &s.plan.transport, s.router
+	if t.Disconnect == nil || t.Requeue != nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.discarding = slices.DeleteFunc(r.discarding, func(d discarding) bool { return isClosed(d.drained) })
+	r.discarding = append(r.discarding, discarding{s.drained, t.Disconnect})
+}
+
+// awaitDiscarding must be called before the subscribers are closed. It waits until the discarding
+// subscriptions have ended, and disconnects those that outlast the timeout. An earlier disconnect is not
+// enough, because watermill-amqp reconnects, and can receive a message although its context is canceled.
+func (r *Router) awaitDiscarding(timeout time.Duration) {
+	r.mu.Lock()
+	subscriptions := slices.Clone(r.discarding)
+	r.mu.Unlock()
+	deadline := time.Now().Add(timeout)
+	for _, s := range subscriptions {
+		await(s.drained, time.Until(deadline))
+	}
+	for _, s := range subscriptions {
+		if !isClosed(s.drained) {
+			s.disconnect()
+		}
 	}
 }
 
@@ -201,6 +238,7 @@ func (s *subscription) saveRemaining() {
 	if !s.plan.transport.CannotRequeue() {
 		return
 	}
+	s.delayClose()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), saveTimeout)
 	defer cancel()
 	defer func() { // closing the subscriber nacks the messages of handlers that are still running

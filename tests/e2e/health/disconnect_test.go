@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -95,6 +97,54 @@ func (c slowClosingConn) SetDeadline(deadline time.Time) error {
 	return c.Conn.SetDeadline(deadline)
 }
 
+// A20: watermill-amqp reconnects after the router has closed its connection. Its select statements can
+// prefer a delivery to the canceled context, and its Close nacks that delivery.
+func TestA20_DeliveryAfterAReconnectIsNotDiscardedByClose(t *testing.T) {
+	t.Parallel()
+	q := newDiscardingQueue(t)
+	q.publish(t, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	consuming, redelivered := context.WithCancel(t.Context())
+	defer redelivered()
+	closing := make(chan struct{})
+	var deliveries atomic.Int64
+	q.onDelivery(func() {
+		if deliveries.Add(1) == 1 {
+			cancel()
+			return
+		}
+		redelivered()
+		<-closing
+	})
+	subscriber := newReconnectingSubscriber(t, q.cfg)
+	source := hookedSubscriber{
+		Subscriber: subscriber,
+		subscribe: func(canceled context.Context, topic string) (<-chan *message.Message, error) {
+			messages, err := subscriber.Subscribe(consuming, topic)
+			<-canceled.Done()
+			return messages, err
+		},
+		beforeClose: sync.OnceFunc(func() { time.AfterFunc(100*time.Millisecond, func() { close(closing) }) }),
+	}
+	// The logger delays the shutdown, as a running handler or a forwarder would.
+	logger := infoHook{hook: func(line string) {
+		if line == "All messages processed" {
+			select {
+			case <-consuming.Done():
+			case <-time.After(wait):
+			}
+		}
+	}}
+	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), CloseTimeout: 8 * time.Second}, logger)
+	require.NoError(t, err)
+	r.AddConsumerHandler("billing", q.name, source, func(*message.Message) error { return nil })
+
+	require.NoError(t, r.Run(ctx))
+	require.Greater(t, deliveries.Load(), int64(1), "the subscriber did not consume again")
+	q.requireReady(t, 1)
+}
+
 // discardingQueue is a queue whose subscribers have NoRequeueOnNack.
 type discardingQueue struct {
 	name    string
@@ -166,3 +216,10 @@ func (s hookedSubscriber) Close() error {
 	}
 	return s.Subscriber.Close()
 }
+
+type infoHook struct {
+	watermill.NopLogger
+	hook func(line string)
+}
+
+func (l infoHook) Info(line string, _ watermill.LogFields) { l.hook(line) }
