@@ -1,0 +1,37 @@
+package inboxstore_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestE12_WebhookSummarizesAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := testlog.New()
+		webhook, err := inboxstore.Webhook(away{inboxstore.NewMemory(uow.NewMemory())},
+			inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", Logger: log})
+		require.NoError(t, err)
+		for i := range 40 {
+			request, response := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("{}")), httptest.NewRecorder()
+			request.Header.Set("Webhook-Id", strconv.Itoa(i))
+			webhook.ServeHTTP(response, request)
+			require.Equal(t, http.StatusServiceUnavailable, response.Code)
+		}
+		require.Equal(t, 10, log.Count("error", "event=webhook_accept_failed"))
+
+		time.Sleep(time.Minute)
+		require.Equal(t, 11, log.Count("error", "event=webhook_accept_failed"))
+		require.True(t, log.Has("error", "event=webhook_accept_failed", "count=30"), log.String())
+	})
+}
