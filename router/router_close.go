@@ -118,8 +118,8 @@ func (r *Router) beginClosing() {
 
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.asked) }
 
-// awaitGroupMembers waits until no handler of a Kafka topic is running, or until the timeout. Each of those
-// subscriptions is a group member. The departure of a member starts a rebalance, which would cancel the other handlers.
+// awaitGroupMembers waits until no handler of package kafka is running, or until the timeout. Each Kafka
+// subscription is a group member. The departure of a member starts a rebalance, which would cancel those handlers.
 func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
 	r.mu.Lock()
 	handlers := slices.Collect(maps.Keys(r.handlers))

@@ -63,7 +63,7 @@ func (s *subscription) run(ctx context.Context) {
 		r.drains.Go(func() { s.drain(s.stored) })
 	}
 	inTime := s.awaitSettled(timeout)
-	if close(s.finished); inTime && s.plan.transport.Records && r.isClosing() {
+	if close(s.finished); inTime && (s.plan.transport.Records || s.plan.transport.Partitioned) && r.isClosing() {
 		r.awaitGroupMembers(timeout)
 	}
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits

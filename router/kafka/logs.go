@@ -18,7 +18,7 @@ var (
 	logBrokerTooOld = logline.Info{
 		Event:   "kafka_broker_too_old",
 		Message: "The Kafka broker is older than version 3.1",
-		Detail:  "Its records do not identify their topic. If a topic is recreated, the subscriber notices that only at its next commit, so it can reorder or skip records.",
+		Detail:  "Its records do not identify their topic. If a topic is recreated, the subscriber notices that late, so it can reorder or skip records.",
 		Remedy:  "Upgrade the broker, or stop the consumers before you delete a topic.",
 	}
 	// The subscription has joined its group, or the group has rebalanced.

@@ -29,6 +29,7 @@ type Publisher struct {
 	logger watermill.LoggerAdapter
 	calls  sync.WaitGroup
 	close  sync.Once
+	seeds  *seedChoice
 
 	mu     sync.Mutex
 	client *kgo.Client
@@ -60,7 +61,7 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	if err != nil {
 		return nil, err
 	}
-	return &Publisher{cfg: cfg, logger: logger, client: client, topics: map[string]*publishTopic{}}, nil
+	return &Publisher{cfg: cfg, logger: logger, client: client, seeds: newSeedChoice(client, cfg.Timeout), topics: map[string]*publishTopic{}}, nil
 }
 
 // Publish is like [Publisher.PublishEach], but returns the error of the first message that failed.
@@ -108,7 +109,9 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	defer cancel()
+	p.seeds.await(ctx)
 	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
+		p.seeds.restore()
 		return fmt.Errorf("kafka: no broker is available: %w", err)
 	}
 	return nil

@@ -41,7 +41,10 @@ func (p *Publisher) classify(publications []publication) []error {
 			err = outboxstore.Rejected(fmt.Errorf("the record has no key, which a compacted topic requires; call outboxstore.SetOrderingKey: %w", err))
 		case rejectsBatch(err), errors.Is(err, kerr.InvalidTopicException):
 			err = outboxstore.Rejected(err)
+		case pub.msg.Context().Err() != nil && errors.Is(err, kerr.UnknownTopicOrPartition):
+			err = outboxstore.Busy(fmt.Errorf("%w: %w", pub.msg.Context().Err(), err))
 		case pub.msg.Context().Err() != nil: // the caller cannot wait for a ping
+			p.seeds.restore()
 			err = outboxstore.Unavailable(pub.msg.Context().Err())
 		case outage() != nil:
 			err = outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outage()))

@@ -101,6 +101,7 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	// client checks the record's own context between requests.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
+	p.seeds.await(ctx)
 	err := topic.inFlight.Acquire(ctx, units)
 	if stop(); err != nil {
 		cancel()
@@ -128,14 +129,17 @@ func (p *Publisher) await(pub *publication) {
 		if pub.abandon != nil {
 			pub.abandon() // a late copy could follow the key's next records from another publisher
 		}
-		if !timedOut && (pub.err == nil || pub.topic == nil || time.Until(pub.deadline) > 0) {
+		if pub.err == nil || pub.topic == nil {
 			return
 		}
-		if partition := pub.partition.Load(); partition != nil {
-			pub.topic.stalled.Store(partition, time.Now().Add(stalledTimeouts*p.cfg.Timeout))
-		} else if pub.unknown {
+		partition := pub.partition.Load()
+		timedOut = timedOut || time.Until(pub.deadline) <= 0
+		switch gaveUp := timedOut || pub.msg.Context().Err() != nil; {
+		case gaveUp && partition == nil && pub.unknown:
 			pub.topic.missing.Store(true)
 			pub.err = kerr.UnknownTopicOrPartition
+		case timedOut && partition != nil:
+			pub.topic.stalled.Store(partition, time.Now().Add(stalledTimeouts*p.cfg.Timeout))
 		}
 	}()
 	for began := time.Now(); pub.err == nil; {

@@ -17,7 +17,7 @@ type publishTopic struct {
 	inFlight *semaphore.Weighted
 	// stalled has the partitions that have acknowledged no record since a timeout, and when each mark expires.
 	stalled sync.Map
-	// missing is set if the topic did not appear within a message's timeout. Later messages do not wait for it.
+	// missing is set if the topic did not appear while a message waited. Later messages do not wait for it.
 	missing atomic.Bool
 }
 

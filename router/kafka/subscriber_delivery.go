@@ -69,7 +69,7 @@ func (q *subscription) connect() (err error) {
 	if q.bootstrap, err = q.contact(q.ctx, q.topicRequest()); err != nil {
 		return err
 	}
-	return q.join(q.answering) // a silent seed would delay the first assignment
+	return q.join(q.answering) // the client would wait 10 s whenever it chose a silent seed
 }
 
 // topicRequest requests the topic's metadata. As in watermill-kafka, the broker may create a missing topic. A

@@ -38,12 +38,14 @@ type member struct {
 
 	releasing  sync.Mutex
 	committing sync.Mutex  // held from reading the positions to the broker's response
-	deleted    atomic.Bool // see checkCommits
+	deleted    atomic.Bool // see checkTopic
+	reseed     sync.Once   // see join
 
 	mu            sync.Mutex
 	assigned      map[int32]*assignment
-	topicID       topicID
-	joined        bool // the group has sent an assignment, which can be empty
+	topicID       topicID // from the first fetch
+	listedID      topicID // from the first metadata, which has it since Kafka 2.8
+	joined        bool    // the group has sent an assignment, which can be empty
 	groupErr      error
 	commitErr     error
 	failedCommits int                  // in a row
@@ -65,7 +67,7 @@ type assignment struct {
 // topicID is zero before Kafka 3.1.
 type topicID [16]byte
 
-// join gives the subscription a new member. Its client gets the remaining seeds later; see [member.run].
+// join gives the subscription a new member. Its client gets the remaining seeds if no broker answers.
 func (q *subscription) join(seeds ...string) error {
 	ctx, abort := context.WithCancel(context.Background())
 	m := &member{subscription: q, abort: abort, created: make(chan struct{}), assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
@@ -102,13 +104,9 @@ func (m *member) run() {
 		}
 	})
 	background.Go(func() {
+		_, _ = m.findTopic(ctx) // notes the topic's ID; monitor reports errors
 		for wait := commitInterval; timeutil.Sleep(ctx, wait); wait = monitorInterval {
 			m.monitor(ctx)
-		}
-	})
-	background.Go(func() {
-		if timeutil.Sleep(ctx, metadataMaxAge) {
-			_ = m.client.UpdateSeedBrokers(m.seeds...) // an earlier client has accepted them
 		}
 	})
 	m.fetch()

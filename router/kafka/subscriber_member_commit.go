@@ -84,10 +84,8 @@ func (m *member) commitPositions(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.step)
 	defer cancel()
-	if m.withoutTopicIDs.Load() {
-		if err := m.checkCommits(ctx); err != nil || m.deleted.Load() {
-			return err
-		}
+	if err := m.checkTopic(ctx); err != nil || m.deleted.Load() {
+		return err
 	}
 	accepted, err := commitOffsets(ctx, m.client, m.topic, positions, metadata)
 	m.mu.Lock()
@@ -98,23 +96,33 @@ func (m *member) commitPositions(ctx context.Context) error {
 	return err
 }
 
-var errCommitsGone = errors.New("the group's committed offsets are gone")
+var errTopicReplaced = errors.New("the topic has a new ID, or the group's committed offsets are gone")
 
-// checkCommits ends the member if its topic was deleted. Before Kafka 3.1, fetching continues at the old
-// offsets in a recreated topic. The only sign is that the broker has deleted the group's offsets.
-func (m *member) checkCommits(ctx context.Context) error {
+// checkTopic ends the member if its topic was recreated on a broker before Kafka 3.1. Such a broker serves
+// fetches at the old offsets without an error. The caller holds m.committing.
+func (m *member) checkTopic(ctx context.Context) error {
+	if !m.withoutTopicIDs.Load() || m.deleted.Load() {
+		return nil
+	}
+	id, err := m.findTopic(ctx)
+	if err != nil {
+		return err
+	}
 	var committed []int32
 	m.mu.Lock()
+	replaced := id != topicID{} && id != m.listedID
 	for number, a := range m.assigned {
 		if a.committed >= 0 {
 			committed = append(committed, number)
 		}
 	}
 	m.mu.Unlock()
-	gone, err := lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
-	if gone {
+	if !replaced { // Kafka deletes a group's offsets with their topic, which is the only sign before version 2.8
+		replaced, err = lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
+	}
+	if replaced {
 		m.deleted.Store(true)
-		logTopicDeleted.Log(logline.OrDefault(m.logger), errCommitsGone, m.fields())
+		logTopicDeleted.Log(logline.OrDefault(m.logger), errTopicReplaced, m.fields())
 	}
 	return err
 }

@@ -19,6 +19,11 @@ func (m *member) monitor(ctx context.Context) {
 		m.logFailure(err)
 		return
 	}
+	if m.withoutTopicIDs.Load() {
+		m.committing.Lock()
+		_ = m.checkTopic(ctx) // the next commit repeats the check, and reports its error
+		m.committing.Unlock()
+	}
 	assigned := m.assignments()
 	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), highWatermark)
 	if err != nil {

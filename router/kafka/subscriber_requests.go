@@ -14,6 +14,7 @@ import (
 func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	response, _, err := askAny(ctx, allBrokers(m.client), m.topicRequest())
 	if err != nil {
+		m.reseed.Do(func() { _ = m.client.UpdateSeedBrokers(m.seeds...) }) // an earlier client has accepted them
 		return id, fmt.Errorf("no broker answers: %w", err)
 	}
 	for _, t := range response.Topics {
@@ -21,6 +22,9 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 			m.topicExisted.Store(true)
 		}
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.listedID = cmp.Or(m.listedID, id)
 	return id, err
 }
 

@@ -2,6 +2,8 @@ package kafka_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
 	"testing"
 	"time"
@@ -15,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
 func (s *service) awaitReady(subscriber *kafka.Subscriber) {
@@ -22,17 +25,22 @@ func (s *service) awaitReady(subscriber *kafka.Subscriber) {
 	s.await(func() bool { return subscriber.Ping(s.t.Context()) == nil })
 }
 
-// The timeout is so long that the test fails if any step waits for a silent address.
-func TestB16_SilentSeedsDelayNeitherStartupNorReadiness(t *testing.T) {
-	t.Parallel()
-	topic := *kafkatest.New(t, 1)
+// withSilentSeeds returns topic with further addresses, which accept connections and never answer.
+func withSilentSeeds(t *testing.T, topic *kafkatest.Topic) *kafkatest.Topic {
+	extended := *topic
 	for range 5 {
 		silent, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
-		defer silent.Close()
-		topic.Brokers = append([]string{silent.Addr().String()}, topic.Brokers...)
+		t.Cleanup(func() { silent.Close() })
+		extended.Brokers = append([]string{silent.Addr().String()}, extended.Brokers...)
 	}
-	s := withoutInbox(t, &topic)
+	return &extended
+}
+
+// The timeout is so long that the test fails if any step waits for a silent address.
+func TestB16_SilentSeedsDelayNeitherStartupNorReadiness(t *testing.T) {
+	t.Parallel()
+	s := withoutInbox(t, withSilentSeeds(t, kafkatest.New(t, 1)))
 	s.send("a1")
 	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.RequestTimeoutOverhead(10 * time.Minute)}})
 	ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
@@ -42,6 +50,28 @@ func TestB16_SilentSeedsDelayNeitherStartupNorReadiness(t *testing.T) {
 	for range 5 {
 		require.NoError(t, subscriber.Ping(ctx))
 	}
+}
+
+// Each client starts with only the seed that answers. The cluster then moves to the other address.
+func TestB16_C15_ClientsReturnToTheOtherSeeds(t *testing.T) {
+	t.Parallel()
+	port, err := services.FreePort()
+	require.NoError(t, err)
+	first := kafkatest.NewFake(t, 1)
+	first.Brokers = append(first.Brokers, fmt.Sprint("127.0.0.1:", port))
+	s := withoutInbox(t, first)
+	subscriber, p := s.subscriber(kafka.SubscriberConfig{}), pubOpen(t, first, kafka.PublisherConfig{})
+	s.subscribe(subscriber)
+	s.awaitReady(subscriber)
+	s.await(func() bool { return p.Ping(t.Context()) == nil })
+	first.Fake.Close()
+	second := kafkatest.NewFake(t, 1, kfake.Ports(port), kfake.SeedTopics(1, first.Name))
+	s.await(func() bool { return p.Publish(second.Name, pubMessages("1")...) == nil })
+	s.await(func() bool {
+		_ = subscriber.Ping(t.Context()) // notices the outage sooner than the subscriber's own checks
+		group := second.Fake.GroupInfo(s.Name)
+		return group != nil && len(group.Members) > 0
+	})
 }
 
 func TestB16_ReadinessWaitsForTheFirstAssignment(t *testing.T) {
@@ -75,9 +105,7 @@ func TestB16_ReadinessFailsWhileCommitsKeepFailing(t *testing.T) {
 	s.send("a1")
 	subscriber := s.subscriber(kafka.SubscriberConfig{})
 	expect(t, s.subscribe(subscriber), "a1").Ack()
-	var err error
-	s.await(func() bool { err = subscriber.Ping(t.Context()); return err != nil })
-	require.ErrorIs(t, err, kerr.OffsetMetadataTooLarge)
+	s.await(func() bool { return errors.Is(subscriber.Ping(t.Context()), kerr.OffsetMetadataTooLarge) })
 	require.Greater(t, fault.Hits(), 1, "a single failure is tolerated")
 	fault.Remove()
 	s.awaitReady(subscriber)

@@ -31,21 +31,41 @@ func TestC15_FirstPublishWaitsForANewTopic(t *testing.T) {
 // Otherwise the messages of a missing topic would occupy a forwarder's workers.
 func TestC15_OnlyTheFirstPublishWaitsForAMissingTopic(t *testing.T) {
 	t.Parallel()
-	topic, unbuffered := kafkatest.NewFake(t, 1), make(pubUnbuffered, 1000)
+	topic, unbuffered := kafkatest.NewFake(t, 1), make(pubUnbuffered, 10_000)
 	topic.Delete(t)
-	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: pubTimeout, Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.WithHooks(unbuffered)}})
-	var sent int
-	for range 2 {
-		before := len(unbuffered)
-		err := p.Publish(topic.Name, pubMessages("missing")...)
+	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: time.Hour, Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.WithHooks(unbuffered)}})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	results := make(chan error, 1)
+	publish := func(ctx context.Context) {
+		msg := pubMessages("missing")[0]
+		msg.SetContext(ctx)
+		results <- p.Publish(topic.Name, msg)
+	}
+	requireMissing := func() {
+		err := receive(t, results)
 		require.ErrorIs(t, err, kerr.UnknownTopicOrPartition)
 		require.ErrorIs(t, err, outboxstore.ErrBusy)
-		sent = len(unbuffered) - before
 	}
-	require.LessOrEqual(t, sent, 3, "the second message is not sent until its timeout")
+	go publish(ctx)
+	receive(t, unbuffered)
+	receive(t, unbuffered) // the record was sent again
+	cancel()
+	requireMissing()
+	go publish(t.Context())
+	requireMissing()
 	topic.Create(t)
-	pubRetry(t, p, topic, "1")
-	pubRequire(t, topic, "1")
+	pubRetry(t, p, topic, "a/1")
+	pubRequireOrder(t, topic, "a/1")
+}
+
+func TestC15_SilentSeedsDoNotFailAPublish(t *testing.T) {
+	t.Parallel()
+	topic := kafkatest.New(t, 1)
+	p := pubOpen(t, withSilentSeeds(t, topic), kafka.PublisherConfig{Timeout: fixture.Timeout, Options: []kgo.Opt{kgo.RequestTimeoutOverhead(10 * time.Minute)}})
+	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1")...))
+	require.NoError(t, p.Ping(t.Context()))
+	pubRequire(t, topic, "a/1")
 }
 
 func TestC15_PartitionDoesNotStayStalledAfterAnOutage(t *testing.T) {
@@ -72,7 +92,7 @@ func TestC15_CompactedTopicNamesTheMissingKey(t *testing.T) {
 	t.Parallel()
 	topic := kafkatest.NewFake(t, 1)
 	topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.InvalidRecord, Count: -1})
-	p := pubOpen(t, topic, kafka.PublisherConfig{})
+	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: fixture.Timeout})
 	err := p.Publish(topic.Name, pubMessages("1")...)
 	require.ErrorIs(t, err, outboxstore.ErrRejected)
 	require.ErrorContains(t, err, "no key, which a compacted topic requires")
@@ -89,7 +109,7 @@ func TestPublisherLogsAQuota(t *testing.T) {
 		response.Topics = []kmsg.ProduceResponseTopic{{Topic: produced.Topic, TopicID: produced.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{kmsg.NewProduceResponseTopicPartition()}}}
 		return response, nil, true
 	})
-	p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: topic.Brokers}, log)
+	p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: topic.Brokers, Timeout: fixture.Timeout}, log)
 	require.NoError(t, err)
 	defer p.Close()
 	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1", "a/2", "a/3")...))

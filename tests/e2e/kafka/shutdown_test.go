@@ -1,6 +1,8 @@
 package kafka_test
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,15 +17,18 @@ import (
 // The departure of the idle subscription would start a rebalance, which cancels the running handler.
 func TestA20_KafkaSubscriptionsLeaveTheirGroupTogether(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"one subscriber", "two subscribers"} {
+	for _, name := range []string{"one subscriber", "two subscribers", "watermill-kafka"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newService(t, kafkatest.New(t, 1))
 			other := s.secondTopic()
 			busy := s.native()
 			idle := busy
-			if name == "two subscribers" {
+			switch name {
+			case "two subscribers":
 				idle = s.native()
+			case "watermill-kafka":
+				idle = s.watermill()
 			}
 			running, release := make(chan *message.Message, 10), make(chan struct{})
 			stop := s.start(router.Config{CloseTimeout: time.Minute}, func(r *router.Router) {
@@ -64,5 +69,5 @@ func (s *service) stableMembers() int {
 	if err != nil || !stable {
 		return 0
 	}
-	return len(members["watermill"])
+	return len(slices.Concat(slices.Collect(maps.Values(members))...))
 }

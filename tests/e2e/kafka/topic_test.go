@@ -49,13 +49,26 @@ func TestB16_SubscriberCreatesAMissingTopicButNotADeletedTopic(t *testing.T) {
 // These brokers serve fetches by the topic's name, so fetching continues at the old offset in the new topic.
 func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 	t.Parallel()
-	for name, versions := range map[string]*kversion.Versions{"2.7": kversion.V2_7_0(), "3.0": kversion.V3_0_0()} {
+	for name, c := range map[string]struct {
+		versions    *kversion.Versions
+		records     int
+		uncommitted bool
+	}{
+		"2.7":                    {versions: kversion.V2_7_0(), records: 5},
+		"2.7, as many records":   {versions: kversion.V2_7_0(), records: 2},
+		"3.0":                    {versions: kversion.V3_0_0(), records: 5},
+		"3.0, before any commit": {versions: kversion.V3_0_0(), records: 5, uncommitted: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newService(t, kafkatest.NewFake(t, 1))
+			fault := s.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.OffsetMetadataTooLarge, Count: -1})
 			s.send("a1", "a2")
-			s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(versions)}}), succeed)
-			s.awaitCommitted(2)
+			s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(c.versions)}}), succeed)
+			if s.await(func() bool { return fault.Hits() > 0 }); !c.uncommitted {
+				fault.Remove()
+				s.awaitCommitted(2)
+			}
 
 			fetching, recreated := make(chan struct{}), make(chan struct{})
 			s.Fake.ControlKey(kmsg.Fetch.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -68,15 +81,18 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 			s.Delete(t)
 			s.Create(t)
 			want := []string{"a1", "a2"}
-			for i := range 5 {
+			for i := range c.records {
 				want = append(want, fmt.Sprint("b", i))
 			}
 			s.send(want[2:]...)
 			close(recreated)
-			s.await(func() bool { return slices.Equal(want, slices.Compact(slices.Sorted(slices.Values(s.awaitProcessed(0))))) })
+			s.await(func() bool {
+				return slices.Equal(want, slices.Compact(slices.Sorted(slices.Values(s.awaitProcessed(0)))))
+			})
 			require.True(t, s.log.Has("error", "kafka_topic_deleted"), "%s", s.log)
 			require.Equal(t, 1, s.log.Count("info", "kafka_broker_too_old"))
-			s.awaitCommitted(5)
+			fault.Remove()
+			s.awaitCommitted(int64(c.records))
 		})
 	}
 }

@@ -1,0 +1,52 @@
+package kafka
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// seedChoice limits a client to the seed broker that answers first, until a call fails. The client takes
+// turns among its seeds, and a seed that does not answer would use up a message's timeout.
+type seedChoice struct {
+	client  *kgo.Client
+	all     []string
+	timeout time.Duration
+
+	start, end sync.Once
+	chosen     chan struct{}
+}
+
+func newSeedChoice(client *kgo.Client, timeout time.Duration) *seedChoice {
+	return &seedChoice{client: client, all: client.OptValue(kgo.SeedBrokers).([]string), timeout: timeout, chosen: make(chan struct{})}
+}
+
+// await returns when the choice is made or ctx is canceled. The first call starts the search.
+func (c *seedChoice) await(ctx context.Context) {
+	if len(c.all) == 1 || isClosed(c.chosen) {
+		return
+	}
+	c.start.Do(func() { go c.choose() })
+	select {
+	case <-c.chosen:
+	case <-ctx.Done():
+	}
+}
+
+func (c *seedChoice) choose() {
+	defer close(c.chosen)
+	ctx, cancel := context.WithTimeout(c.client.Context(), c.timeout)
+	defer cancel()
+	if _, sender, err := askAny(ctx, c.client.SeedBrokers(), noTopics()); err == nil {
+		_ = c.client.UpdateSeedBrokers(c.all[sender]) // the client has accepted it before
+	}
+}
+
+// restore gives the client all seeds again, because the chosen seed may be gone.
+func (c *seedChoice) restore() {
+	if isClosed(c.chosen) {
+		c.end.Do(func() { _ = c.client.UpdateSeedBrokers(c.all...) })
+	}
+}
