@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 )
 
@@ -44,7 +45,7 @@ func startCluster(ctx context.Context, k kind, nodes int, form func(context.Cont
 	if nodes < 1 {
 		return nil, fmt.Errorf("services: Nodes is %d; a cluster needs at least 1", nodes)
 	}
-	k, err := k.withBinaries()
+	k, err := k.withBinaries(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -60,9 +61,13 @@ func startCluster(ctx context.Context, k kind, nodes int, form func(context.Cont
 	return c, nil
 }
 
-// withBinaries returns k with the directory of its selected or installed binaries.
-func (k kind) withBinaries() (_ kind, err error) {
+// withBinaries returns k with the directory of its selected, downloaded or installed binaries.
+func (k kind) withBinaries(ctx context.Context) (_ kind, err error) {
 	if k.bin, err = k.binaries.selected(); err != nil || k.bin != "" {
+		return k, err
+	}
+	if k.download != nil {
+		k.bin, err = k.download(ctx, os.Stderr)
 		return k, err
 	}
 	if k.bin = k.binaries.installed(); k.bin != "" {

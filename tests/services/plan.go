@@ -55,6 +55,9 @@ func (p plan) useLocal(ctx context.Context, noContainers error, options Options)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	if err := p.download(ctx, options.Log); err != nil {
+		return err
+	}
 	missing := p.findInstalled()
 	if len(missing) > 0 && (!options.Install || canInstall() != nil) {
 		return missingError(missing)
@@ -68,6 +71,18 @@ func (p plan) useLocal(ctx context.Context, noContainers error, options Options)
 	}
 	if missing = p.findInstalled(); len(missing) > 0 {
 		return fmt.Errorf("after apt-get succeeded: %w", missingError(missing))
+	}
+	return nil
+}
+
+// download resolves the servers that have no Debian package.
+func (p plan) download(ctx context.Context, log io.Writer) (err error) {
+	for i, k := range p {
+		if !k.resolved() && k.download != nil {
+			if p[i].bin, err = k.download(ctx, log); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

@@ -106,6 +106,7 @@ func (p *process) cpu() time.Duration {
 func (p *process) stop() error {
 	if !p.ended() {
 		_ = p.cmd.Process.Signal(p.command.stopSignal)
+		suspendGroup(p.cmd.Process, false) // a frozen process cannot handle the signal
 	}
 	return p.gone()
 }

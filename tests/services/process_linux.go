@@ -22,6 +22,14 @@ func signalGroup(leader *os.Process, signal syscall.Signal) {
 	_ = syscall.Kill(-leader.Pid, signal)
 }
 
+func suspendGroup(leader *os.Process, frozen bool) {
+	if frozen {
+		signalGroup(leader, syscall.SIGSTOP)
+	} else {
+		signalGroup(leader, syscall.SIGCONT)
+	}
+}
+
 func groupAlive(leader *os.Process) bool {
 	return syscall.Kill(-leader.Pid, 0) == nil
 }

@@ -15,6 +15,8 @@ func (c command) attributes() *syscall.SysProcAttr { return nil }
 
 func signalGroup(leader *os.Process, _ syscall.Signal) { _ = leader.Kill() }
 
+func suspendGroup(*os.Process, bool) {}
+
 func groupAlive(*os.Process) bool { return false }
 
 type account struct{}

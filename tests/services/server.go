@@ -29,6 +29,8 @@ type kind struct {
 	// config, unless nil, is a file that the container finds as /config.
 	config   func(port int, behind string) (string, error)
 	binaries binaries
+	// download, unless nil, replaces the Debian package. It returns the directory of the binaries.
+	download func(ctx context.Context, log io.Writer) (string, error)
 	// local prepares a node that runs the binaries in bin and keeps its data below dir.
 	local func(dir, bin, behind string) (*node, error)
 	// containerControl is what follows "docker compose exec" to reach the same tool as the local control script.
@@ -49,7 +51,8 @@ type node struct {
 	kill     *command  // run to its end in place of the commands' crash signals
 	teardown []command // run to their end, once, after the last stop
 
-	noRestart bool // a database node that would not rejoin its cluster
+	listeners map[string]string // addresses of a Kafka node, by protocol
+	noRestart bool              // a database node that would not rejoin its cluster
 }
 
 // prepare runs the setup if nobody has yet.
@@ -114,6 +117,25 @@ func (s *Server) Kill() error {
 		}
 	}
 	return s.end((*process).crash)
+}
+
+// Freeze suspends a local server's processes until [Server.Resume]. Its connections stay open, but nothing answers.
+func (s *Server) Freeze() error { return s.suspend(true) }
+
+// Resume continues a frozen server.
+func (s *Server) Resume() error { return s.suspend(false) }
+
+func (s *Server) suspend(frozen bool) error {
+	if s.node == nil {
+		return ErrNotOurs
+	}
+	if s.kind.bin == "" || len(s.running) == 0 {
+		return fmt.Errorf("services: %s is not running from local binaries, so it cannot be frozen or resumed", s.Name())
+	}
+	for _, p := range s.running {
+		suspendGroup(p.cmd.Process, frozen)
+	}
+	return nil
 }
 
 func (s *Server) end(how func(*process) error) error {
@@ -181,12 +203,16 @@ func (s *Server) last() error {
 
 // answers asks until the server answers, one of its processes ends, or the time is up.
 func (s *Server) answers(ctx context.Context, within time.Duration) error {
+	return s.poll(ctx, within, s.kind.ping)
+}
+
+func (s *Server) poll(ctx context.Context, within time.Duration, ready func(ctx context.Context, url string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for {
-		err := s.kind.ping(ctx, s.URL)
+		err := ready(ctx, s.URL)
 		if err == nil {
 			return nil
 		}

@@ -1,6 +1,6 @@
 // Package services starts the real servers that the tests and the demonstration need, on a machine that may have
 // nothing. In order of preference, it uses a running server named in the environment, binaries selected with
-// WATERMILL_INBOX_{POSTGRES,RABBITMQ,PGBOUNCER,REDIS,MYSQL,MOTO}_BIN, a container, or installed binaries, which it may install
+// WATERMILL_INBOX_{POSTGRES,RABBITMQ,PGBOUNCER,REDIS,MYSQL,MOTO,KAFKA}_BIN, a container, or installed binaries, which it may install
 // first. Binaries run in a private directory on private ports. It stops exactly what it started.
 //
 // A new server is one file with one kind in it, one line in kinds, and one service in compose.yaml.
@@ -27,7 +27,7 @@ var kinds = []kind{postgres, rabbitmq, pgbouncer, redis, mariadb}
 
 // Options says which servers to start and how far Start may go.
 type Options struct {
-	// Only names the servers to start. Default: all except moto.
+	// Only names the servers to start. Default: all except moto and kafka.
 	Only []string
 	// Private ignores servers named in the environment, for a caller that will stop or break what it gets.
 	Private bool
@@ -202,7 +202,7 @@ func choose(only []string) ([]kind, error) {
 	if len(only) == 0 {
 		return kinds, nil
 	}
-	kinds := append(slices.Clone(kinds), moto)
+	kinds := append(slices.Clone(kinds), moto, kafka)
 	var chosen []kind
 	for _, name := range only {
 		i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })

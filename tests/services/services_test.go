@@ -65,7 +65,7 @@ func TestBrokerOfTheCommandLineIsLeftAlone(t *testing.T) {
 
 func TestUnknownServerIsRefused(t *testing.T) {
 	_, err := Start(t.Context(), Options{Only: []string{"oracle"}})
-	require.EqualError(t, err, `services: no server is called "oracle"; there are postgres, rabbitmq, pgbouncer, redis, mariadb, moto`)
+	require.EqualError(t, err, `services: no server is called "oracle"; there are postgres, rabbitmq, pgbouncer, redis, mariadb, moto, kafka`)
 }
 
 func TestDockerClientWithoutEngineIsNoContainer(t *testing.T) {

@@ -16,10 +16,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// Version asks a running Postgres, RabbitMQ, Redis, MariaDB, MySQL or moto for its version number.
+// Version asks a running Postgres, RabbitMQ, Redis, MariaDB, MySQL, Kafka or moto for its version number.
 func (s *Server) Version(ctx context.Context) (string, error) {
 	if s.Name() == moto.name && s.kind.bin != "" {
 		return versionNumber(motoVersion(ctx, s.kind.bin))
+	}
+	if s.kind.variable == KafkaVariable && s.node != nil {
+		return versionNumber(kafkaVersion(s.node.log))
 	}
 	if s.kind.version == nil {
 		return "", fmt.Errorf("services: %s does not report a version", s.Name())
@@ -29,7 +32,7 @@ func (s *Server) Version(ctx context.Context) (string, error) {
 
 // GaleraVersion returns the version number of the MariaDB that [StartGalera] runs.
 func GaleraVersion(ctx context.Context) (string, error) {
-	k, err := galera.withBinaries()
+	k, err := galera.withBinaries(ctx)
 	if err != nil {
 		return "", err
 	}

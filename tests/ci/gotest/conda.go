@@ -6,56 +6,16 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-)
 
-// cacheVariable names the directory into which the matrix installs its servers.
-const cacheVariable = "WATERMILL_INBOX_MATRIX_DIR"
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
+)
 
 // cache is a directory with one conda environment for each release.
 type cache string
 
-// openCache creates the cache directory if it is missing.
 func openCache() (cache, error) {
-	root := os.Geteuid() == 0
-	dir := os.Getenv(cacheVariable)
-	if dir == "" {
-		base, err := os.UserCacheDir()
-		if root {
-			base = "/var/cache" // the servers' users cannot enter root's home
-		} else if err != nil {
-			return "", fmt.Errorf("%w; set %s to a directory for the servers", err, cacheVariable)
-		}
-		dir = filepath.Join(base, "watermill-inbox", "matrix")
-	}
-	dir, err := filepath.Abs(dir)
-	if err == nil {
-		err = os.MkdirAll(dir, 0o755)
-	}
-	if err == nil && root {
-		err = openToOthers(dir)
-	}
-	if err != nil {
-		return "", fmt.Errorf("%w; set %s to another directory", err, cacheVariable)
-	}
-	return cache(dir), nil
-}
-
-// openToOthers checks that every user can enter dir and its parents.
-func openToOthers(dir string) error {
-	dir, err := filepath.EvalSymlinks(dir)
-	if err != nil {
-		return err
-	}
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		info, err := os.Stat(dir)
-		if err != nil {
-			return err
-		}
-		if info.Mode()&0o001 == 0 {
-			return fmt.Errorf("the servers run as unprivileged users, who cannot enter %s", dir)
-		}
-	}
-	return nil
+	dir, err := services.CacheDirectory()
+	return cache(dir), err
 }
 
 func (c cache) prefix(r release) string { return filepath.Join(string(c), r.conda+"-"+r.version) }

@@ -21,7 +21,7 @@ import (
 )
 
 func main() {
-	only := flag.String("only", "", "servers to start, separated by commas, such as postgres,rabbitmq (default: all)")
+	only := flag.String("only", "", "servers to start, separated by commas, such as postgres,rabbitmq (default: all except moto and kafka)")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: go run ./tests/services/run [-only SERVERS] [-- COMMAND ARGUMENTS...]")
 		flag.PrintDefaults()

@@ -35,6 +35,13 @@ func GroupReplication(t testing.TB, options services.GroupReplicationOptions) *s
 	return stopWithTest(t, cluster, err)
 }
 
+// KafkaCluster starts a Kafka cluster and stops it when the test ends. The test needs the build tag matrix.
+func KafkaCluster(t testing.TB, options services.KafkaOptions) *services.Cluster {
+	t.Helper()
+	cluster, err := services.StartKafkaCluster(t.Context(), options)
+	return stopWithTest(t, cluster, err)
+}
+
 func stopWithTest(t testing.TB, cluster *services.Cluster, err error) *services.Cluster {
 	t.Helper()
 	require.NoError(t, err)
