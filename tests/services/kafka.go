@@ -15,11 +15,14 @@ import (
 // KafkaVariable holds the brokers of a Kafka cluster, in the form host:port, separated by commas.
 const KafkaVariable = "WATERMILL_INBOX_KAFKA_BROKERS"
 
+// KafkaBinVariable selects an unpacked Kafka distribution, or a directory of its jars.
+const KafkaBinVariable = "WATERMILL_INBOX_KAFKA_BIN"
+
 // kafka starts only if Options.Only names it, because it needs Java.
 var kafka = kind{
 	name:     "kafka",
 	variable: KafkaVariable,
-	binaries: binaries{variable: "WATERMILL_INBOX_KAFKA_BIN", check: checkKafka},
+	binaries: binaries{variable: KafkaBinVariable, check: checkKafka},
 	download: downloadKafka,
 	url:      loopback,
 	ping:     pingKafka,

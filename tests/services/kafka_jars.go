@@ -79,7 +79,7 @@ func InstallKafka(ctx context.Context, log io.Writer, version string) (string, e
 	}
 	if _, err := exec.LookPath("mvn"); err != nil {
 		return "", fmt.Errorf("services: Kafka %s is downloaded with Maven, but mvn is not on PATH. On Debian or Ubuntu, run:\n\t%s\n"+
-			"Or set WATERMILL_INBOX_KAFKA_BIN to an unpacked Kafka distribution", version, installCommand([]string{"maven", "default-jdk-headless"}))
+			"Or set %s to an unpacked Kafka distribution", version, installCommand([]string{"maven", "default-jdk-headless"}), KafkaBinVariable)
 	}
 	_, _ = fmt.Fprintf(log, "services: downloading Kafka %s with Maven into %s\n", version, jars)
 	// The jars are renamed into place, so that an interrupted or concurrent download leaves no partial directory.

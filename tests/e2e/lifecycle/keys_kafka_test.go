@@ -45,7 +45,7 @@ func (keyedKafka) draw(t *rapid.T, cfg *keyedConfig) {
 }
 
 func (b keyedKafka) topic(s *keyedSystem) *kafkatest.Topic {
-	return &kafkatest.Topic{Name: s.queue, Partitions: int32(s.cfg.Partitions), Client: b.cluster.Client}
+	return &kafkatest.Topic{Name: s.queue, Partitions: int32(s.cfg.Partitions), Fake: b.cluster.Fake, Client: b.cluster.Client}
 }
 
 func (b keyedKafka) create(s *keyedSystem) { b.topic(s).Create(b.t) }

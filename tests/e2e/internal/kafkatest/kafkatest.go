@@ -1,4 +1,4 @@
-// Package kafkatest gives a test a Kafka topic, on kfake or on the user's cluster.
+// Package kafkatest gives a test a Kafka topic, on kfake or on a real cluster.
 package kafkatest
 
 import (
@@ -7,17 +7,18 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
 // Variable names a real cluster, by its brokers in the form host:port, separated by commas.
-const Variable = "WATERMILL_INBOX_KAFKA_BROKERS"
+const Variable = services.KafkaVariable
 
 // Topic is a topic that exists for the duration of a test.
 type Topic struct {
@@ -34,11 +35,16 @@ type Topic struct {
 // New creates a topic on the cluster in [Variable], or else on kfake.
 func New(t testing.TB, partitions int32) *Topic {
 	if brokers := os.Getenv(Variable); brokers != "" {
-		topic := open(t, &Topic{Partitions: partitions, Brokers: strings.Split(brokers, ",")})
-		t.Cleanup(func() { topic.Delete(t) })
-		return topic
+		return NewOn(t, strings.Split(brokers, ","), partitions)
 	}
 	return NewFake(t, partitions)
+}
+
+// NewOn creates a topic on a real cluster.
+func NewOn(t testing.TB, brokers []string, partitions int32) *Topic {
+	topic := open(t, &Topic{Partitions: partitions, Brokers: brokers})
+	t.Cleanup(func() { topic.Delete(t) })
+	return topic
 }
 
 // NewFake creates a topic on kfake, for a test that must control its broker.
@@ -59,24 +65,30 @@ func open(t testing.TB, topic *Topic) *Topic {
 	return topic
 }
 
-// Create creates the topic again after [Topic.Delete].
+// Create creates the topic again after [Topic.Delete], and waits until it accepts records.
 func (topic *Topic) Create(t testing.TB) {
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic.Name, NumPartitions: topic.Partitions, ReplicationFactor: -1}}
 	response, err := request.RequestWith(t.Context(), topic.Client)
 	require.NoError(t, err)
 	require.NoError(t, kerr.ErrorForCode(response.Topics[0].ErrorCode))
+	if topic.Fake == nil {
+		require.NoError(t, AwaitTopic(t.Context(), topic.Client, topic.Name, topic.Partitions))
+	}
 }
 
-// Delete deletes the topic.
+// Delete deletes the topic, and waits until no broker knows it.
 func (topic *Topic) Delete(t testing.TB) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), patience)
 	defer cancel()
 	request := kmsg.NewPtrDeleteTopicsRequest()
 	request.TopicNames, request.Topics = []string{topic.Name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &topic.Name}}
 	response, err := request.RequestWith(ctx, topic.Client)
 	require.NoError(t, err)
 	require.NoError(t, kerr.ErrorForCode(response.Topics[0].ErrorCode))
+	if topic.Fake == nil {
+		require.NoError(t, awaitDeleted(ctx, topic.Client, topic.Name, response.Topics[0].TopicID))
+	}
 	topic.Client.PurgeTopicsFromClient(topic.Name)
 }
 
