@@ -25,6 +25,12 @@ func (c *counter) add(name string, n int) {
 	c.counts[name] += n
 }
 
+func (c *counter) get(name string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.counts[name]
+}
+
 func (c *counter) String() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,18 +18,21 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
 const (
 	kafkaBrokers    = 3
 	kafkaPartitions = 6
+	minSession      = 6 * time.Second // the default of group.min.session.timeout.ms
 )
 
 // kafkaSite is a site with one Kafka topic instead of RabbitMQ.
 type kafkaSite struct {
 	*site
 	kafkaAssignment
-	fake    *kfake.Cluster // nil on the user's cluster
+	fake    *kfake.Cluster    // nil on a real cluster
+	cluster *services.Cluster // nil on kfake and on the user's cluster
 	client  *kgo.Client
 	counts  *counter
 	orders  atomic.Int64 // committed to the outbox
@@ -42,10 +45,15 @@ func (k *kafkaSite) groups() []string {
 	return []string{kafkaGroup(k.topics, billing), kafkaGroup(k.topics, ledger)}
 }
 
-// connect creates the topic on the user's cluster, or else on kfake, and starts to observe it.
+// connect creates the topic on the trial's cluster, on the user's cluster, or else on kfake, and starts to observe it.
 func (k *kafkaSite) connect(ctx context.Context, random *rand.Rand) (err error) {
-	if brokers := os.Getenv(kafkatest.Variable); brokers != "" {
-		k.Brokers, k.Session = strings.Split(brokers, ","), 6*time.Second // Kafka's default minimum
+	topic := kmsg.CreateTopicsRequestTopic{Topic: k.topics, NumPartitions: kafkaPartitions, ReplicationFactor: -1}
+	if k.cluster != nil {
+		k.Brokers, k.Session = k.cluster.URLs(), minSession
+		topic.ReplicationFactor = kafkaBrokers
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: kmsg.StringPtr("2")}}
+	} else if brokers := os.Getenv(kafkatest.Variable); brokers != "" {
+		k.Brokers, k.Session = strings.Split(brokers, ","), minSession
 	} else {
 		if k.fake, err = kfake.NewCluster(kfake.NumBrokers(kafkaBrokers), kfake.GroupMinSessionTimeout(lease)); err != nil {
 			return err
@@ -59,13 +67,17 @@ func (k *kafkaSite) connect(ctx context.Context, random *rand.Rand) (err error) 
 	}
 	k.leaving = append(k.leaving, func() error { k.client.Close(); return nil })
 	request := kmsg.NewPtrCreateTopicsRequest()
-	request.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: k.topics, NumPartitions: kafkaPartitions, ReplicationFactor: -1}}
+	request.Topics = []kmsg.CreateTopicsRequestTopic{topic}
 	response, err := request.RequestWith(ctx, k.client)
 	if err == nil {
 		err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
 	}
 	if err != nil {
 		return fmt.Errorf("create the Kafka topic: %w", err)
+	}
+	// A broker learns of the topic some time after the controller has created it.
+	if _, err := k.lag(ctx); err != nil {
+		return err
 	}
 	running, cancel := context.WithCancel(ctx)
 	var background sync.WaitGroup
@@ -112,7 +124,16 @@ func (k *kafkaSite) observe(ctx context.Context, random *rand.Rand) {
 }
 
 // lag returns the number of records that the observer has not read, plus those that each group has not committed.
-func (k *kafkaSite) lag(ctx context.Context) (int, error) {
+// It waits until every partition has a leader.
+func (k *kafkaSite) lag(ctx context.Context) (lag int, err error) {
+	err = poll(ctx, "the offsets of "+k.topics, 50*time.Millisecond, func() (_ bool, err error) {
+		lag, err = k.readLag(ctx)
+		return true, err
+	})
+	return lag, err
+}
+
+func (k *kafkaSite) readLag(ctx context.Context) (int, error) {
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: k.topics}}
 	for p := range int32(kafkaPartitions) {
@@ -144,17 +165,29 @@ func (k *kafkaSite) lag(ctx context.Context) (int, error) {
 
 // awaitMembership waits until the current process of m is in all groups and has its partitions, or until it is in none.
 func (k *kafkaSite) awaitMembership(ctx context.Context, m *member, joined bool) error {
-	groups := k.groups()
-	for end := time.Now().Add(patience); len(groups) > 0; pause(ctx, 50*time.Millisecond) {
-		members, stable, err := kafkatest.Members(ctx, k.client, groups[0])
+	for _, group := range k.groups() {
+		err := poll(ctx, m.given.Name+" to join or leave "+group, 50*time.Millisecond, func() (bool, error) {
+			members, stable, err := kafkatest.Members(ctx, k.client, group)
+			_, found := members[clientID(m.given.Name, m.pid())]
+			return found == joined && (stable || !joined), err
+		})
 		if err != nil {
-			return err
-		}
-		if _, found := members[clientID(m.given.Name, m.pid())]; found == joined && (stable || !joined) {
-			groups = groups[1:]
-		} else if time.Now().After(end) {
-			return fmt.Errorf("timed out after %s waiting for %s to join or leave %s; see %s", patience, m.given.Name, groups[0], m.log)
+			return fmt.Errorf("%w; see %s", err, m.log)
 		}
 	}
 	return nil
+}
+
+// poll calls done until it returns true without an error. It retries errors, because a broker may be unavailable.
+func poll(ctx context.Context, subject string, interval time.Duration, done func() (bool, error)) error {
+	for end := time.Now().Add(patience); ctx.Err() == nil; pause(ctx, interval) {
+		ok, err := done()
+		if ok && err == nil {
+			return nil
+		}
+		if time.Now().After(end) {
+			return errors.Join(fmt.Errorf("timed out after %s waiting for %s", patience, subject), err)
+		}
+	}
+	return ctx.Err()
 }

@@ -45,7 +45,7 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 	if err != nil {
 		return nil, err
 	}
-	k := &kafkaSite{site: place, counts: count, kafkaAssignment: kafkaAssignment{Sarama: t.switches}}
+	k := &kafkaSite{site: place, cluster: t.cluster, counts: count, kafkaAssignment: kafkaAssignment{Sarama: t.switches}}
 	names := []string{billing, ledger, observer}
 	k.waiting, k.checks = k.lag, commonChecks(k.engine, names, names)
 	if _, err := k.db.ExecContext(ctx, handoverSchema+kafkaSchema); err != nil {
@@ -57,20 +57,20 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 	for i := range kafkaProcesses {
 		name := fmt.Sprintf("%s-%d", kafkaService, i+1)
 		k.members = append(k.members, &member{role: kafkaService, log: filepath.Join(t.dir, name+".log"), given: assignment{
-			Name: name, DSN: dsn, Topics: k.topics, History: k.history.file.Name(), Broken: t.broken, Pool: 3 * inFlight, Kafka: k.kafkaAssignment,
+			Name: name, DSN: dsn + "&application_name=" + name, Topics: k.topics, History: k.history.file.Name(),
+			Broken: t.broken, Pool: 3 * inFlight, Kafka: k.kafkaAssignment,
 		}})
 	}
 	k.start(kafkaService)
 	defer func() { err = errors.Join(err, k.finish(ctx, kafkaService)) }()
 
-	scenario := k.injectFaults
-	if t.switches {
-		scenario = k.switchClients
-	}
 	var complete atomic.Bool
 	group, running := errgroup.WithContext(ctx)
 	group.Go(func() error { return k.produce(running, t, &complete) })
-	group.Go(func() error { return scenario(running, t, &complete) })
+	group.Go(func() error {
+		defer complete.Store(true)
+		return k.injectFaults(running, t)
+	})
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 	return found, errors.Join(err, k.report(ctx), t.printTotals(ctx, place), tell(ctx, k.db, k.history, found))
 }
 
-// produce commits t.messages orders, and more until the scenario has covered all its cases. It waits for
+// produce commits t.messages orders, and more until the faults are complete. It waits for
 // slow consumers, because they would otherwise process most orders after the last fault.
 func (k *kafkaSite) produce(ctx context.Context, t trial, complete *atomic.Bool) error {
 	const perTransaction, maxBacklog = 50, 2000

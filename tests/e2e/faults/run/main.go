@@ -6,7 +6,8 @@
 // more. Meanwhile a history is recorded. At the end the faults stop, the system drains, and the history is
 // checked: see checks.go. A violation is printed with the seed and the shortest history that shows it.
 //
-// With -broker kafka it runs on Postgres and Kafka instead: see kafka_trial.go.
+// With -broker kafka it runs on Postgres and Kafka instead: see kafka_trial.go. With -cluster it also starts
+// three Apache Kafka nodes, and kills and freezes them: see kafka_nodes.go.
 //
 // With -broken the program is wrong in one way, which the checks must find: see variants.go.
 package main
@@ -56,6 +57,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	broker := flags.String("broker", "rabbitmq", "rabbitmq or kafka; Kafka is kfake, or the cluster in "+kafkatest.Variable)
 	messages := flags.Int64("messages", defaultMessages, "on Kafka: the minimum number of orders, spread over at least -minutes")
 	switches := flags.Bool("switch", false, "on Kafka: switch from watermill-kafka to router/kafka and back, instead of random faults")
+	cluster := flags.Bool("cluster", false, "on Kafka: start three Apache Kafka nodes, and also kill and freeze them; needs Java")
 	if err := flags.Parse(args); err != nil {
 		return statusFailed
 	}
@@ -71,7 +73,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		seed: *seed, lasts: time.Duration(*minutes * float64(time.Minute)), broken: *broken, before: *before, out: out,
 		kafka: *broker == "kafka", messages: *messages, switches: *switches,
 	}
-	needed, err := t.servers(*broker, *database)
+	needed, err := t.servers(*broker, *database, *cluster)
 	if err != nil {
 		_, _ = fmt.Fprintln(out, "faults:", err)
 		return statusFailed
@@ -81,14 +83,22 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		_, _ = fmt.Fprintln(out, err)
 		return statusFailed
 	}
+	stop := servers.Stop
+	if *cluster {
+		if t.cluster, err = services.StartKafkaCluster(ctx, services.KafkaOptions{Nodes: kafkaBrokers}); err != nil {
+			_, _ = fmt.Fprintln(out, errors.Join(err, stop()))
+			return statusFailed
+		}
+		stop = func() error { return errors.Join(t.cluster.Stop(), servers.Stop()) }
+	}
 	dir, err := os.MkdirTemp("", "watermill-inbox-faults-")
 	if err != nil {
-		_, _ = fmt.Fprintln(out, err)
+		_, _ = fmt.Fprintln(out, errors.Join(err, stop()))
 		return statusFailed
 	}
 	t.dir, t.database, t.rabbitmq = dir, servers.Server(*database), servers.Server("rabbitmq")
 	status := t.run(ctx)
-	if err := servers.Stop(); err != nil {
+	if err := stop(); err != nil {
 		_, _ = fmt.Fprintln(out, err)
 		status = max(status, statusFailed)
 	}
@@ -99,12 +109,12 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 }
 
 // servers validates the flags that depend on the broker, and returns the servers to start.
-func (t trial) servers(broker, database string) ([]string, error) {
+func (t trial) servers(broker, database string, cluster bool) ([]string, error) {
 	switch {
-	case broker == "rabbitmq" && !t.switches:
+	case broker == "rabbitmq" && !t.switches && !cluster:
 		return []string{database, broker}, nil
 	case !t.kafka:
-		return nil, errors.New("-broker must be rabbitmq or kafka, and kafka with -switch")
+		return nil, errors.New("-broker must be rabbitmq or kafka, and kafka with -switch or -cluster")
 	case database != defaultEngine || t.before != "" || t.messages < 500:
 		return nil, errors.New("-broker kafka needs -database postgres, -messages of at least 500, and no -before")
 	case t.broken != "" && (t.switches || !slices.Contains(kafkaVariants, t.broken)):

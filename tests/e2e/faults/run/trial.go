@@ -29,6 +29,8 @@ type trial struct {
 	kafka    bool  // use Kafka instead of RabbitMQ
 	messages int64 // on Kafka: the minimum number of orders
 	switches bool  // on Kafka: a rolling switch of clients replaces the random faults
+
+	cluster *services.Cluster // on Kafka: nodes to kill and freeze, or nil
 }
 
 // random returns one of the seed's independent sequences.
