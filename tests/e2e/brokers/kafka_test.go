@@ -12,12 +12,13 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 	"github.com/watermill-inbox/watermill-inbox/tests/services"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 )
-
-// kafkaVariable names a real Kafka, by its brokers in the form host:port, separated by commas.
-const kafkaVariable = "WATERMILL_INBOX_KAFKA_BROKERS"
 
 const kafkaPartitions = 4
 
@@ -37,9 +38,9 @@ func init() {
 // kafkaGroup includes the topic, because a group's name is global and tests can share a cluster.
 func kafkaGroup(s subscription) string { return s.topic + "_" + s.group }
 
-// startKafka uses kfake unless kafkaVariable is set.
+// startKafka uses kfake unless the environment names a cluster.
 func startKafka(t *testing.T) broker {
-	if address := os.Getenv(kafkaVariable); address != "" {
+	if address := os.Getenv(kafkatest.Variable); address != "" {
 		return broker{address: address}
 	}
 	_, b := startKfake(t)
@@ -75,7 +76,16 @@ func removeMembers(cluster *kfake.Cluster, group string) error {
 	return errors.Join(append(errs, coordinator.Close())...)
 }
 
+// startPrivateKafka uses kfake unless the environment selects Kafka's binaries. The outage kills a real broker.
 func startPrivateKafka(t *testing.T) broker {
+	if os.Getenv(services.KafkaBinVariable) != "" {
+		node := servicetest.KafkaCluster(t, services.KafkaOptions{Nodes: 1}).Nodes[0]
+		return broker{
+			address: node.URL,
+			stop:    func() { require.NoError(t, node.Kill()) },
+			restart: func() { require.NoError(t, node.Start(t.Context())) },
+		}
+	}
 	port, err := services.FreePort()
 	require.NoError(t, err)
 	dir := t.TempDir()
@@ -99,19 +109,19 @@ func kafkaAdmin(t *testing.T, address string) (sarama.Client, sarama.ClusterAdmi
 }
 
 func prepareKafka(t *testing.T, s subscription) {
-	_, admin := kafkaAdmin(t, s.address)
-	defer func() { require.NoError(t, admin.Close()) }()
-	topics, err := admin.ListTopics()
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(s.address, ",")...))
 	require.NoError(t, err)
-	if _, exists := topics[s.topic]; exists {
+	t.Cleanup(client.Close)
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &s.topic}}
+	response, err := request.RequestWith(t.Context(), client)
+	require.NoError(t, err)
+	if response.Topics[0].ErrorCode == 0 {
 		return
 	}
-	require.NoError(t, admin.CreateTopic(s.topic, &sarama.TopicDetail{NumPartitions: kafkaPartitions, ReplicationFactor: 1}, false))
-	t.Cleanup(func() {
-		_, admin := kafkaAdmin(t, s.address)
-		require.NoError(t, admin.DeleteTopic(s.topic))
-		require.NoError(t, admin.Close())
-	})
+	topic := &kafkatest.Topic{Name: s.topic, Partitions: kafkaPartitions, Client: client}
+	topic.Create(t)
+	t.Cleanup(func() { topic.Delete(t) })
 }
 
 func leftInKafka(t *testing.T, s subscription) (left int) {
