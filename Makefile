@@ -113,7 +113,7 @@ test-release: ## Test the browser, installation, the release script, other broke
 
 # tests/ci/gotest/entries.go lists the entries. The umask lets the servers' unprivileged users read what micromamba installs.
 .PHONY: test-matrix
-test-matrix: ## Test on other server versions and on clusters; needs micromamba: ONLY=regexp
+test-matrix: ## Test on other server versions and on clusters; needs micromamba, and Maven for Kafka: ONLY=regexp
 	@umask 022 && go run ./tests/ci/gotest -matrix -only '$(value ONLY)' -- -parallel 4 -count=1 -shuffle=on $(TEST_FLAGS)
 
 .PHONY: lint
@@ -148,6 +148,7 @@ verify: api ## Check modules, formatting, generated code and API compatibility
 # SEED selects the faults and their order. BROKEN=inbox-off runs a deliberately broken program, which must end with
 # a violation; an unknown value lists the variants. DATABASE=mariadb uses MariaDB instead of Postgres.
 # BROKER=kafka uses Kafka instead of RabbitMQ. With ARGS=-switch, it switches from watermill-kafka and back.
+# With ARGS=-cluster, it starts three Apache Kafka nodes, and also kills and freezes them.
 SEED    ?= $(shell date +%s)
 MINUTES ?= 1
 DATABASE ?= postgres

@@ -46,6 +46,9 @@ func (c cache) checkInstaller(selected []entry) error {
 
 // install installs the release unless the cache has it, and returns the directory of its binaries.
 func (c cache) install(ctx context.Context, r release) (string, error) {
+	if r.service == kafka("").service {
+		return services.InstallKafka(ctx, os.Stdout, r.version)
+	}
 	bin := filepath.Join(c.prefix(r), "bin")
 	if !c.lacks(r) {
 		return bin, nil

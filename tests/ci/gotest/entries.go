@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/tests/services"
 )
 
 // release is a version of a server. tests/README.md lists the releases of every entry.
@@ -28,6 +30,13 @@ func mysql(version string) release {
 	return release{"MySQL", version, "mariadb", "WATERMILL_INBOX_MYSQL_BIN", "mysql-server", nil}
 }
 
+// kafka comes from Maven instead of conda-forge, so its version is exact.
+func kafka(version string) release {
+	return release{product: "Kafka", version: version, service: "kafka", variable: services.KafkaBinVariable}
+}
+
+const oldestKafka = "4.0.0"
+
 var (
 	rabbitMQ = release{"RabbitMQ", "4.2", "rabbitmq", "WATERMILL_INBOX_RABBITMQ_BIN", "rabbitmq-server", nil}
 	redis    = release{"Redis", "8", "redis", "WATERMILL_INBOX_REDIS_BIN", "redis-server", nil}
@@ -41,12 +50,17 @@ type entry struct {
 	name    string
 	servers []release
 	// dirs are the packages, relative to the repository root.
-	// An entry without dirs runs the tagged tests of every package that no other tagged entry lists.
+	// An entry without dirs runs the tagged tests of every file that no other tagged entry runs in full.
 	dirs   []string
-	files  string // pattern for the paths of the test files; default: all
-	skip   string // pattern for go test -skip
-	short  bool   // skip the tests that call testutil.Extended
-	tagged bool   // add the build tag matrix
+	files  string   // pattern for the paths of the test files; default: all
+	run    []string // names of the tests, each with an optional slash and a pattern for its subtests; default: all
+	skip   string   // pattern for go test -skip
+	short  bool     // skip the tests that call testutil.Extended
+	tagged bool     // add the build tag matrix
+	// overlap lets tagged packages run concurrently. By default they do not, because their tests measure failover times.
+	overlap bool
+	// realKafka omits the tests whose function calls kafkatest.NewFake, but not kafkatest.New.
+	realKafka bool
 }
 
 var entries = []entry{
@@ -61,6 +75,12 @@ var entries = []entry{
 	{name: "mysql-clusters", servers: []release{mysql("8.4"), galera}, dirs: []string{"tests/e2e/matrix/mysql"}, tagged: true},
 	{name: "shards", servers: []release{postgres("18"), rabbitMQ}, dirs: []string{"tests/e2e/matrix/shards"}, tagged: true},
 	{name: "brokers", servers: []release{rabbitMQ, redis, moto, postgres("18")}, dirs: []string{"tests/e2e/brokers"}, skip: "^TestProbesReadTheNewestWatermillModules$", tagged: true},
+	kafkaSuites(oldestKafka),
+	kafkaScenarios(oldestKafka),
+	kafkaFaults(oldestKafka),
+	kafkaSuites(services.NewestKafka),
+	kafkaScenarios(services.NewestKafka),
+	kafkaFaults(services.NewestKafka),
 	{name: "newest", servers: []release{rabbitMQ, redis, moto, postgres("18"), mysql("8.4")}, dirs: []string{"tests/e2e/brokers"}, files: "/newest_", tagged: true},
 	{name: "other", servers: []release{postgres("18"), rabbitMQ, mysql("8.4"), galera}, tagged: true},
 }
@@ -77,6 +97,34 @@ func postgresSuites(version string) entry {
 
 func mysqlSuites(version string) entry {
 	return entry{name: "mysql-" + version, servers: []release{mysql(version)}, dirs: []string{"tests/e2e/mysql"}}
+}
+
+func kafkaEntry(version, suffix string, e entry) entry {
+	e.name, e.servers, e.tagged, e.overlap = "kafka-"+version+suffix, []release{kafka(version), postgres("18")}, true, true
+	return e
+}
+
+func kafkaSuites(version string) entry {
+	return kafkaEntry(version, "", entry{dirs: []string{"tests/e2e/kafka", "tests/e2e/matrix/kafka", "tests/e2e/matrix/kafkajava"}, realKafka: true})
+}
+
+func kafkaScenarios(version string) entry {
+	return kafkaEntry(version, "-scenarios", entry{dirs: []string{"tests/e2e/brokers", "tests/e2e/lifecycle"}, run: []string{
+		"TestA4_C5_TransportsSurviveKills/^kafka",
+		"TestA5_A19_C6_TransportsSurviveFaults/^kafka",
+		"TestA6_HandlerThatOutlastsTheAckTimeoutRunsOnce/^kafka",
+		"TestA20_TransportsSurviveCleanStops/^kafka",
+		"TestB6_BackoffOutlastsAckTimeoutsAndRestarts/^kafka",
+		"TestB11_C7_TransportsKeepTheOrderAfterAFailure/^kafka",
+		"TestB12_KafkaRetryKeepsTheContextValues",
+		"TestB16_KafkaKeysMatchModel",
+		"TestDocumentedSetupsStartUnderStrict/^kafka",
+		"TestF1_TransportsOutlastAPause/^kafka",
+	}})
+}
+
+func kafkaFaults(version string) entry {
+	return kafkaEntry(version, "-faults", entry{dirs: []string{"tests/e2e/faults/run"}, files: "/kafka_nodes_"})
 }
 
 // selectEntries returns the entries whose names match the regular expression.
@@ -99,7 +147,12 @@ func selectEntries(only string) ([]entry, error) {
 	return selected, nil
 }
 
-var testFunction = regexp.MustCompile(`(?m)^func (Test\w*)\(\w+ \*testing\.T\)`)
+var testFunction = regexp.MustCompile(`(?m)^func (Test\w*)\(\w+ \*testing\.T\)(?:.*\}$|(?s:.*?)^\})`)
+
+// usesOnlyKfake reports whether a test function would ignore a real Kafka.
+func usesOnlyKfake(function string) bool {
+	return strings.Contains(function, "kafkatest.NewFake(") && !strings.Contains(function, "kafkatest.New(")
+}
 
 // tests returns the entry's flags for go test and its import paths.
 func (e entry) tests(files []testFile) (flags, paths []string, err error) {
@@ -109,6 +162,9 @@ func (e entry) tests(files []testFile) (flags, paths []string, err error) {
 			continue
 		}
 		for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
+			if e.realKafka && usesOnlyKfake(string(match[0])) {
+				continue
+			}
 			names = append(names, string(match[1]))
 			if !slices.Contains(dirs, file.dir) {
 				dirs = append(dirs, file.dir)
@@ -129,12 +185,20 @@ func (e entry) tests(files []testFile) (flags, paths []string, err error) {
 	for _, dir := range dirs {
 		paths = append(paths, library+"/"+dir)
 	}
-	if e.dirs == nil || e.files != "" {
+	if e.run != nil {
+		pattern, err := e.runPattern(names)
+		if err != nil {
+			return nil, nil, err
+		}
+		flags = append(flags, "-run="+pattern)
+	} else if e.dirs == nil || e.files != "" || e.realKafka {
 		flags = append(flags, "-run=^("+strings.Join(names, "|")+")$")
 	}
 	if e.tagged {
-		// The last -tags flag wins. Packages run one at a time, because their tests measure failover times.
-		flags = append(flags, "-tags=stress,matrix", "-p=1")
+		flags = append(flags, "-tags=stress,matrix") // the last -tags flag wins
+	}
+	if e.tagged && !e.overlap {
+		flags = append(flags, "-p=1")
 	}
 	if e.short {
 		flags = append(flags, "-short")
@@ -142,9 +206,24 @@ func (e entry) tests(files []testFile) (flags, paths []string, err error) {
 	return append(flags, "-skip="+e.skip), paths, nil
 }
 
+// runPattern returns the pattern for e.run. It fails for a test that has been renamed, which go test would ignore.
+func (e entry) runPattern(names []string) (string, error) {
+	var patterns []string
+	for _, test := range e.run {
+		name, _, _ := strings.Cut(test, "/")
+		if !slices.Contains(names, name) {
+			return "", fmt.Errorf("the entry lists %s, but its packages have no such test", name)
+		}
+		patterns = append(patterns, "^"+name+"$"+test[len(name):])
+	}
+	return strings.Join(patterns, "|"), nil
+}
+
 func (e entry) includes(file testFile) bool {
 	if e.dirs == nil {
-		return file.tagged && !slices.ContainsFunc(entries, func(other entry) bool { return other.tagged && slices.Contains(other.dirs, file.dir) })
+		return file.tagged && !slices.ContainsFunc(entries, func(other entry) bool {
+			return other.tagged && other.dirs != nil && other.run == nil && other.includes(file)
+		})
 	}
 	return slices.Contains(e.dirs, file.dir) && (e.tagged || !file.tagged) && regexp.MustCompile(e.files).MatchString(file.dir+"/"+file.name)
 }

@@ -91,7 +91,7 @@ func (m matrix) run(ctx context.Context, e entry) (versions []string, err error)
 			return versions, err
 		}
 		versions = append(versions, r.product+" "+reported)
-		if r.conda != "" && !r.matches(reported) {
+		if r.service != "" && !r.matches(reported) {
 			return versions, fmt.Errorf("the entry is for %s, but the server is version %s", r, reported)
 		}
 	}
@@ -107,15 +107,16 @@ func (m matrix) start(ctx context.Context, releases []release) (*services.Runnin
 	// A server of the user or of an earlier entry must not stand in for one that this entry does not declare.
 	for _, variable := range []string{
 		services.PostgresVariable, services.AMQPVariable, services.PgBouncerVariable, services.RedisVariable, services.MySQLVariable, services.MotoVariable,
+		services.KafkaVariable,
 	} {
 		_ = os.Unsetenv(variable)
 	}
-	for _, r := range []release{postgres(""), mysql(""), rabbitMQ, redis, moto} {
+	for _, r := range []release{postgres(""), mysql(""), rabbitMQ, redis, moto, kafka("")} {
 		_ = os.Unsetenv(r.variable)
 	}
 	options := services.Options{Private: true, Log: os.Stdout}
 	for _, r := range releases {
-		if r.conda == "" {
+		if r.service == "" {
 			continue
 		}
 		bin, err := m.cache.install(ctx, r)

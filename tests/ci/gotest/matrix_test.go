@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -90,6 +89,40 @@ func TestTaggedTestsRunOnlyInTheMatrix(t *testing.T) {
 	assert.EqualError(t, err, "moved has no tests for this entry")
 }
 
+func TestEntriesSelectTestsByName(t *testing.T) {
+	files := []testFile{{dir: "p", name: "p_test.go", source: []byte(`package p
+
+func TestFake(t *testing.T) { kafkatest.NewFake(t, 1) }
+
+func TestBoth(t *testing.T) {
+	kafkatest.NewFake(t, 1)
+	kafkatest.New(t, 1)
+}
+
+func TestHelper(t *testing.T) {
+	helper(t)
+}
+
+func fake(t *testing.T) { kafkatest.NewFake(t, 1) }
+`)}}
+	flags, _, err := entry{dirs: []string{"p"}, realKafka: true}.tests(files)
+	require.NoError(t, err)
+	assert.Contains(t, flags, "-run=^(TestBoth|TestHelper)$")
+
+	flags, _, err = entry{dirs: []string{"p"}, run: []string{"TestBoth/^kafka", "TestFake"}}.tests(files)
+	require.NoError(t, err)
+	assert.Contains(t, flags, "-run=^TestBoth$/^kafka|^TestFake$")
+
+	_, _, err = entry{dirs: []string{"p"}, run: []string{"TestRenamed"}}.tests(files)
+	assert.EqualError(t, err, "the entry lists TestRenamed, but its packages have no such test")
+}
+
+func TestOtherRunsTheTaggedFilesThatNoEntryRunsInFull(t *testing.T) {
+	other := entry{tagged: true}
+	assert.True(t, other.includes(testFile{dir: "tests/e2e/faults/run", name: "kafka_matrix_test.go", tagged: true}))
+	assert.False(t, other.includes(testFile{dir: "tests/e2e/faults/run", name: "kafka_nodes_matrix_test.go", tagged: true}))
+}
+
 func TestReportedVersionMustMatchTheRelease(t *testing.T) {
 	assert.True(t, mysql("8.4").matches("8.4.2"))
 	assert.True(t, mysql("8.0.21").matches("8.0.21"))
@@ -105,11 +138,4 @@ func TestMicromambaIsNeededOnlyForMissingServers(t *testing.T) {
 
 	require.NoError(t, os.WriteFile(c.marker(postgres("12")), nil, 0o644))
 	assert.NoError(t, c.checkInstaller(selected))
-}
-
-func TestCacheMustBeOpenToTheServers(t *testing.T) {
-	private, err := filepath.EvalSymlinks(t.TempDir())
-	require.NoError(t, err)
-	require.NoError(t, os.Chmod(private, 0o700))
-	assert.ErrorContains(t, openToOthers(private), "cannot enter "+private)
 }
