@@ -41,6 +41,8 @@ func (c *seedChoice) choose() {
 	defer cancel()
 	if _, sender, err := askAny(ctx, c.client.SeedBrokers(), noTopics()); err == nil {
 		_ = c.client.UpdateSeedBrokers(c.all[sender]) // the client has accepted it before
+		request := noTopics()
+		_, _ = c.client.Request(ctx, &request) // the client learns the brokers, so it can outlive the seed
 	}
 }
 

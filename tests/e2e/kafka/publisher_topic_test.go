@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
+	"github.com/watermill-inbox/watermill-inbox/tests/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/tests/testlog"
 )
 
@@ -42,18 +43,15 @@ func TestC15_OnlyTheFirstPublishWaitsForAMissingTopic(t *testing.T) {
 		msg.SetContext(ctx)
 		results <- p.Publish(topic.Name, msg)
 	}
-	requireMissing := func() {
-		err := receive(t, results)
-		require.ErrorIs(t, err, kerr.UnknownTopicOrPartition)
-		require.ErrorIs(t, err, outboxstore.ErrBusy)
-	}
 	go publish(ctx)
 	receive(t, unbuffered)
 	receive(t, unbuffered) // the record was sent again
 	cancel()
-	requireMissing()
+	err := receive(t, results)
+	require.ErrorIs(t, err, kerr.UnknownTopicOrPartition)
+	require.ErrorIs(t, err, outboxstore.ErrBusy)
 	go publish(t.Context())
-	requireMissing()
+	require.ErrorIs(t, receive(t, results), kerr.UnknownTopicOrPartition)
 	topic.Create(t)
 	pubRetry(t, p, topic, "a/1")
 	pubRequireOrder(t, topic, "a/1")
@@ -66,6 +64,18 @@ func TestC15_SilentSeedsDoNotFailAPublish(t *testing.T) {
 	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1")...))
 	require.NoError(t, p.Ping(t.Context()))
 	pubRequire(t, topic, "a/1")
+}
+
+func TestC15_PublisherOutlivesTheSeedThatItChose(t *testing.T) {
+	t.Parallel()
+	topic := kafkatest.NewFake(t, 1)
+	a, b := servicetest.NewProxy(t, topic.Brokers[0]), servicetest.NewProxy(t, topic.Brokers[0])
+	p := pubOpen(t, &kafkatest.Topic{Brokers: []string{a.Address(), b.Address()}}, kafka.PublisherConfig{Timeout: fixture.Timeout})
+	require.NoError(t, p.Ping(t.Context()))
+	a.Cut()
+	b.Cut()
+	require.NoError(t, p.Ping(t.Context()))
+	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1")...))
 }
 
 func TestC15_PartitionDoesNotStayStalledAfterAnOutage(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"math"
 	"runtime"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -164,9 +165,10 @@ func TestB16_RecreatedTopicIsReadFromTheStartWithNewIDs(t *testing.T) {
 	messages := s.subscribe(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}}))
 	old := receive(t, messages)
 	committing, recreated := make(chan struct{}), make(chan struct{})
+	noteCommit := sync.OnceFunc(func() { close(committing) }) // a control stays active while it sleeps
 	s.Fake.ControlKey(kmsg.OffsetCommit.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 		s.Fake.DropControl()
-		close(committing)
+		noteCommit()
 		s.Fake.SleepControl(func() { <-recreated })
 		return nil, nil, false
 	})

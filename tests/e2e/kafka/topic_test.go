@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -65,15 +66,17 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 			fault := s.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.OffsetMetadataTooLarge, Count: -1})
 			s.send("a1", "a2")
 			s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(c.versions)}}), succeed)
+			s.awaitProcessed(2)
 			if s.await(func() bool { return fault.Hits() > 0 }); !c.uncommitted {
 				fault.Remove()
 				s.awaitCommitted(2)
 			}
 
 			fetching, recreated := make(chan struct{}), make(chan struct{})
+			noteFetch := sync.OnceFunc(func() { close(fetching) }) // a control stays active while it sleeps
 			s.Fake.ControlKey(kmsg.Fetch.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 				s.Fake.DropControl()
-				close(fetching)
+				noteFetch()
 				s.Fake.SleepControl(func() { <-recreated })
 				return nil, nil, false
 			})

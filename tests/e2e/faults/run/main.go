@@ -57,7 +57,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	broker := flags.String("broker", "rabbitmq", "rabbitmq or kafka; Kafka is kfake, or the cluster in "+kafkatest.Variable)
 	messages := flags.Int64("messages", defaultMessages, "on Kafka: the minimum number of orders, spread over at least -minutes")
 	switches := flags.Bool("switch", false, "on Kafka: switch from watermill-kafka to router/kafka and back, instead of random faults")
-	cluster := flags.Bool("cluster", false, "on Kafka: start three Apache Kafka nodes, and also kill and freeze them; needs Java")
+	cluster := flags.Bool("cluster", false, "on Kafka: start three Apache Kafka nodes, and also kill and freeze them; needs Java and Maven")
 	if err := flags.Parse(args); err != nil {
 		return statusFailed
 	}
