@@ -65,7 +65,7 @@ var (
 	logTopicDeleted = logline.Error{
 		Event:   "kafka_topic_deleted",
 		Message: "A Kafka topic was deleted",
-		Detail:  "Its unprocessed records are gone. If the topic is recreated, the subscriber reads it from the start.",
+		Detail:  "Its unprocessed records are gone. If the topic is recreated, the subscriber reads it from the start, within about 30 s.",
 		Remedy:  "Publish the missing messages again.",
 	}
 	logUnmarshalFailed = logline.Error{

@@ -22,7 +22,8 @@ type Unmarshaler interface {
 }
 
 // DefaultMarshaler uses the format of watermill-kafka's DefaultMarshaler: the payload is the record's
-// value, and the ID and each metadata entry are headers. A nil payload is a tombstone.
+// value, and the ID and each metadata entry are headers. A nil payload is a tombstone. A null header value
+// becomes an empty string, and a repeated header has its last value.
 type DefaultMarshaler struct{}
 
 // Marshal returns a record without a key.

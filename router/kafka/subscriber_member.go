@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -179,6 +180,9 @@ func (m *member) onLost(context.Context, *kgo.Client, map[string][]int32) {
 
 // OnGroupManageError implements [kgo.HookGroupManageError]. Polls also return these errors, but late.
 func (m *member) OnGroupManageError(err error) {
+	if errors.Is(err, kerr.InconsistentGroupProtocol) {
+		err = fmt.Errorf("the other members use other balancers; stop all replicas before you change kgo.Balancers: %w", err)
+	}
 	err = fmt.Errorf("consumer group %q: %w", m.cfg.ConsumerGroup, err)
 	m.mu.Lock()
 	m.groupErr = err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -98,6 +99,19 @@ func TestB16_ReadinessWaitsForTheFirstAssignment(t *testing.T) {
 	s.subscribe(spare)
 	s.awaitReady(spare)
 	s.awaitReady(first)
+}
+
+func TestReadinessNamesAMismatchOfBalancers(t *testing.T) {
+	t.Parallel()
+	s := withoutInbox(t, kafkatest.New(t, 1))
+	eager := s.subscriber(kafka.SubscriberConfig{})
+	s.subscribe(eager)
+	s.awaitReady(eager)
+	cooperative := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.Balancers(kgo.CooperativeStickyBalancer())}})
+	s.subscribe(cooperative)
+	s.await(func() bool { return strings.Contains(fmt.Sprint(cooperative.Ping(t.Context())), "kgo.Balancers") })
+	require.NoError(t, eager.Close())
+	s.awaitReady(cooperative)
 }
 
 func TestB16_ReadinessFailsWhileCommitsKeepFailing(t *testing.T) {
