@@ -17,6 +17,8 @@ func TestMain(m *testing.M) {
 	if given == "" {
 		goleak.VerifyTestMain(m,
 			goleak.IgnoreAnyFunction("github.com/rcrowley/go-metrics.(*meterArbiter).tick"), // Sarama's, for ever
+			// After a broker outage, sarama's circuit breakers sleep for 10 s even if the producer is closed.
+			goleak.IgnoreAnyFunction("github.com/eapache/go-resiliency/breaker.(*Breaker).timer"),
 			// It sleeps once more before it sees that it is to end.
 			goleak.IgnoreAnyFunction("github.com/ThreeDotsLabs/watermill-redisstream/pkg/redisstream.(*Subscriber).read"),
 			// The Pub/Sub client notices the end of a stream only at its next tick.
