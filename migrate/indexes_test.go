@@ -264,6 +264,20 @@ func TestD3_IndexesOfAPartitionedInbox(t *testing.T) {
 }
 
 // D3: several processes that start at the same moment on tables of the first release build one index, by whichever way.
+// A snapshot can still contain an index that another session has dropped. The open transaction forces that.
+func TestD3_IndexThatWasJustDroppedIsNotDroppedAgain(t *testing.T) {
+	dsn := servicetest.PostgresDSN(t)
+	db, other := open(t, "postgres", dsn, 1), open(t, "postgres", dsn, 1)
+	require.NoError(t, migrate.Up(t.Context(), other, dialect.Postgres))
+	execute(t, other, `UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'inbox_messages_handled'::regclass`)
+	execute(t, db, `BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1`)
+	execute(t, other, `DROP INDEX inbox_messages_handled`)
+	statements, err := migrate.MissingIndexes(t.Context(), db, dialect.Postgres)
+	require.NoError(t, err)
+	require.Len(t, statements, 1)
+	require.Contains(t, statements[0], "CREATE INDEX")
+}
+
 func TestD3_IndexesByManyAtOnce(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
 	db := open(t, "postgres", dsn, 1)

@@ -124,6 +124,8 @@ WHERE name IN ('statement_timeout', 'idle_in_transaction_session_timeout', 'tran
 --
 -- The index of migration 2 is recognized by its definition. An equivalent index created by the user
 -- also serves, and is never dropped.
+--
+-- If another session has just dropped an index, its identifier is its OID, which no statement accepts.
 -- part: indexes
 wanted AS MATERIALIZED (
     SELECT w.migration, w.name, w.definition, t.oid, t.relkind, t.relnamespace, t.oid = w.tab AS root
@@ -134,7 +136,7 @@ wanted AS MATERIALIZED (
           FROM (SELECT NULL AS tab, NULL AS name, NULL AS definition WHERE false /* migration 5 */) AS listed) AS w
     JOIN pg_catalog.pg_class AS t ON t.oid = ANY (ARRAY(SELECT relid FROM pg_partition_tree(w.tab)) || w.tab)
 ), built AS MATERIALIZED (
-    SELECT w.migration, w.name, w.oid, i.indexrelid, i.indisvalid, c.relkind, NOT c.relispartition AND (w.migration = 5
+    SELECT w.migration, w.name, w.oid, i.indexrelid, i.indexrelid::regclass::text AS identifier, i.indisvalid, c.relkind, NOT c.relispartition AND (w.migration = 5
            OR i.indnatts = 1 AND i.indpred IS NOT NULL AND (c.relname = w.name OR c.relname ~ '_recorded_at_idx[0-9]*$')) AS own
     FROM wanted AS w JOIN pg_catalog.pg_index AS i ON i.indrelid = w.oid JOIN pg_catalog.pg_class AS c ON c.oid = i.indexrelid
     WHERE CASE w.migration
@@ -164,7 +166,8 @@ held AS MATERIALIZED (
 SELECT oid IN (SELECT relation FROM held) AND (oid, name) IN (SELECT oid, name FROM invalid), oid IN (SELECT relation FROM held),
        oid::regclass::text, statement
 FROM (
-    SELECT 1 AS place, oid, name, format('DROP INDEX CONCURRENTLY IF EXISTS %s', indexrelid::regclass) AS statement FROM invalid
+    SELECT 1 AS place, oid, name, format('DROP INDEX CONCURRENTLY IF EXISTS %s', identifier) AS statement
+    FROM invalid WHERE identifier <> indexrelid::text
     UNION ALL
     SELECT 2, oid, name, format('CREATE INDEX CONCURRENTLY %sON %s %s', CASE
            WHEN root AND NOT EXISTS (SELECT FROM pg_catalog.pg_class AS c WHERE c.relname = w.name::name AND c.relnamespace = w.relnamespace
@@ -178,6 +181,6 @@ ORDER BY place, 3, name;
 -- Returns the statements that drop the library's indexes, each with the number of its migration.
 -- name: drop_indexes
 WITH {indexes}
-SELECT CASE relkind WHEN 'i' THEN format('DROP INDEX CONCURRENTLY IF EXISTS %s', indexrelid::regclass)
-                    ELSE format('SET LOCAL lock_timeout = ''1s''; DROP INDEX IF EXISTS %s', indexrelid::regclass) END, migration
-FROM built WHERE own;
+SELECT CASE relkind WHEN 'i' THEN format('DROP INDEX CONCURRENTLY IF EXISTS %s', identifier)
+                    ELSE format('SET LOCAL lock_timeout = ''1s''; DROP INDEX IF EXISTS %s', identifier) END, migration
+FROM built WHERE own AND identifier <> indexrelid::text;
