@@ -2,6 +2,8 @@ package telemetry
 
 import (
 	"context"
+	"sync/atomic"
+	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -49,13 +51,20 @@ type Tracer struct {
 	kind        trace.SpanStartOption
 	off         bool                 // the provider is a noop.TracerProvider
 	placeholder trace.TracerProvider // set if the application has installed no provider yet
+
+	created   time.Time
+	idleUntil atomic.Int64 // a time.Duration since created; see idlePeriod
 }
+
+// idlePeriod is how long a Tracer without a provider starts no root span after one was not recorded.
+// Automatic instrumentation needs no provider and can attach at any time, but only a new span shows it.
+const idlePeriod = time.Second
 
 // NewTracer returns a tracer for an operation such as "process".
 func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	provider := otel.GetTracerProvider()
 	_, off := provider.(noop.TracerProvider)
-	t := &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: trace.WithSpanKind(kind), off: off}
+	t := &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: trace.WithSpanKind(kind), off: off, created: time.Now()}
 	if TypeName(provider) == "global.tracerProvider" {
 		t.placeholder = provider
 	}
@@ -66,17 +75,8 @@ func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 // results of describe. Without a provider, describe is not called.
 func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe func() (topic string, attributes []attribute.KeyValue)) (context.Context, trace.Span) {
 	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(metadata))
-	if t.off {
-		return t.tracer.Start(ctx, t.operation)
-	}
-	if t.placeholder != nil && otel.GetTracerProvider() == t.placeholder {
-		ctx, span := t.tracer.Start(ctx, t.operation, t.kind)
-		if span.IsRecording() { // automatic instrumentation needs no provider
-			topic, attributes := describe()
-			span.SetName(t.name(topic))
-			span.SetAttributes(attributes...)
-		}
-		return ctx, span
+	if t.off || t.placeholder != nil && otel.GetTracerProvider() == t.placeholder {
+		return t.startWithoutProvider(ctx, describe)
 	}
 	topic, attributes := describe()
 	options := []trace.SpanStartOption{t.kind, trace.WithAttributes(attributes...)}
@@ -85,6 +85,24 @@ func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe
 	}
 	return t.tracer.Start(ctx, t.name(topic), options...)
 }
+
+func (t *Tracer) startWithoutProvider(ctx context.Context, describe func() (string, []attribute.KeyValue)) (context.Context, trace.Span) {
+	now := time.Since(t.created)
+	if now < time.Duration(t.idleUntil.Load()) && !trace.SpanContextFromContext(ctx).IsValid() {
+		return ctx, unrecorded
+	}
+	ctx, span := t.tracer.Start(ctx, t.operation, t.kind)
+	if span.IsRecording() {
+		topic, attributes := describe()
+		span.SetName(t.name(topic))
+		span.SetAttributes(attributes...)
+	} else if !span.SpanContext().IsValid() { // a span that a sampler has dropped has an ID
+		t.idleUntil.Store(int64(now + idlePeriod))
+	}
+	return ctx, span
+}
+
+var unrecorded trace.Span = noop.Span{}
 
 func (t *Tracer) name(topic string) string {
 	if topic == "" {
