@@ -113,20 +113,26 @@ var (
 		"if the middleware deduplicates, remove it and replay the message; if it is a filter, discard the message")
 )
 
-// deliver calls next once and acts on the result.
+// deliver calls next once and acts on the result. Its frame is on the stack while the handler runs, so
+// everything that copies a record is in other functions.
 func (e *executor) deliver() ([]*message.Message, error) {
 	counted, ok, err := e.begin()
 	if !ok {
 		return nil, err
 	}
-	d := e.record.Delivery
-	d.Report(delivery.Unknown, nil)
-	sighting := e.payloads.Arrive(d)
+	e.record.Delivery.Report(delivery.Unknown, nil)
+	sighting := e.payloads.Arrive(e.record.Delivery)
 	produced, mixed, err := e.call(sighting)
 	e.msg.SetContext(e.ctx)
 	if mixed {
 		warnIfReused(&e.job, sighting, err)
 	}
+	return e.afterRun(sighting, counted, produced, err)
+}
+
+// afterRun returns the result of a delivery for which next has returned produced and err.
+func (e *executor) afterRun(sighting identity.Sighting, counted bool, produced []*message.Message, err error) ([]*message.Message, error) {
+	d := e.record.Delivery
 	if d.Stored != nil && d.Stored.Dropped.Load() { // see dropCopy
 		skip(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
 		return nil, nil
