@@ -172,7 +172,7 @@ type batcher struct {
 }
 
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
-	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: delivery.Capture(msg), answer: make(chan answer, 1)}
+	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: delivery.Capture(msg), answered: make(chan struct{})}
 	m.queued = time.Now().Add(b.cfg.Wait) // Wait recurs in every delivery, so it must not make a message too late
 	if unsent(msg, m.key) {
 		return nil, inbox.ErrPhantom
@@ -183,14 +183,9 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		}
 	}
 	b.join(m)
-	var v answer
-	select {
-	case v = <-m.answer:
-	case <-m.ctx.Done():
-		if b.leave(m) {
-			return nil, b.cfg.UnitOfWork.expired(b.work, msg, "while the message was queued for a batch handler", m.ctx.Err())
-		}
-		v = <-m.answer
+	v, ok := b.await(m)
+	if !ok {
+		return nil, b.cfg.UnitOfWork.expired(b.work, msg, "while the message was queued for a batch handler", m.ctx.Err())
 	}
 	if v == nil {
 		return nil, nil

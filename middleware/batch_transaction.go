@@ -132,7 +132,8 @@ func (t *batchTx) call(ctx context.Context) error {
 	keys := func() []inbox.Key { return keysOf(t.fresh) }
 	for i, m := range t.fresh {
 		// Each message keeps its own context values, such as a tenant set by a middleware.
-		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(t.slot.Carry(withTenant(m.ctx, m.key)), ctx)), Keys: keys})
+		own := &connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}
+		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(own, ctx)), Keys: keys})
 		messages[i], contexts[i] = m.msg, m.msg.Context()
 	}
 	ctx = delivery.WithTenant(ctx, commonTenant(t.fresh))
@@ -199,7 +200,7 @@ func (t *batchTx) settle() (left []*member) {
 		default:
 			t.b.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
-		m.answer <- nil
+		m.reply(nil)
 	}
 	return left
 }

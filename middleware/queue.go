@@ -51,7 +51,8 @@ type member struct {
 	key          inbox.Key
 	asDelivered  delivery.Snapshot
 	place        uint64
-	answer       chan answer
+	answered     chan struct{} // closed once answer is set
+	answer       answer
 	queued       time.Time
 	yield        func() // if set, lets the queue continue; further calls have no effect
 	failedBefore bool   // Batch only
@@ -72,8 +73,26 @@ type answer chan struct{}
 // transaction.
 func (m *member) release() answer {
 	done := make(answer)
-	m.answer <- done
+	m.reply(done)
 	return done
+}
+
+func (m *member) reply(a answer) {
+	m.answer = a
+	close(m.answered)
+}
+
+// await waits for the answer to m. It returns false if m is canceled while it is still queued.
+func (q *queue) await(m *member) (_ answer, ok bool) {
+	select {
+	case <-m.answered:
+	case <-m.ctx.Done():
+		if q.leave(m) {
+			return nil, false
+		}
+		<-m.answered
+	}
+	return m.answer, true
 }
 
 func keysOf(members []*member) []inbox.Key {

@@ -192,14 +192,9 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	if !joined {
 		return s.single(m)
 	}
-	var v answer
-	select {
-	case v = <-m.answer:
-	case <-m.ctx.Done():
-		if s.leave(m) {
-			return nil, s.cfg.UnitOfWork.expired(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
-		}
-		v = <-m.answer
+	v, ok := s.await(m)
+	if !ok {
+		return nil, s.cfg.UnitOfWork.expired(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
 	}
 	if v != nil {
 		defer close(v)
@@ -231,7 +226,7 @@ func (s *sharer) join(m *member) bool {
 	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
-	m.asDelivered, m.answer = delivery.Capture(m.msg), make(chan answer, 1)
+	m.asDelivered, m.answered = delivery.Capture(m.msg), make(chan struct{})
 	if s.cfg.Order != nil {
 		m.place = s.cfg.Order(m.msg)
 	}

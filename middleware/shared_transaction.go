@@ -47,7 +47,8 @@ const maxRounds = 4
 func (s *sharer) together(members []*member) (left []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
-		t := &sharedTx{sharer: s, members: members}
+		t := &sharedTx{sharer: s, members: members, ran: make([]*member, 0, len(members))}
+		t.keys = func() []inbox.Key { return keysOf(t.members) }
 		err := isolated(t.attempt)
 		if err == nil || t.committed {
 			// The transaction committed. err is set if a handler called Commit and then failed.
@@ -110,7 +111,8 @@ type sharedTx struct {
 	began     time.Time
 	quickest  time.Duration
 	timer     *time.Timer // see startTimer
-	timed     atomic.Pointer[context.CancelCauseFunc]
+	timed     atomic.Pointer[sharedRun]
+	keys      func() []inbox.Key // of all members
 }
 
 // attempt runs the transaction. If it does not commit, attempt runs the handlers' rollback hooks.
@@ -140,7 +142,7 @@ func (t *sharedTx) transact() error {
 		}
 		t.began = t.inbox.metrics.Stage.Since(ctx, t.began, first.key.Consumer)
 		t.bufferOutput(ctx)
-		for i, m := range t.members {
+		for i := range t.members {
 			if t.apart {
 				err = t.begin(ctx, i)
 			}
@@ -154,7 +156,7 @@ func (t *sharedTx) transact() error {
 			case t.outcomes[i] != inbox.Fresh:
 				continue
 			}
-			if err = t.run(ctx, m); err != nil {
+			if err = t.run(ctx, i); err != nil {
 				return err
 			}
 			if err = t.flush(false); err != nil {
@@ -265,29 +267,39 @@ var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transac
 
 var errSeparate = errors.New("the handler called Erase, which needs a separate transaction")
 
+// sharedRun is one run of a handler in a shared transaction. Its fields share an allocation.
+type sharedRun struct {
+	slot     connpool.Carrier
+	handling delivery.Handling
+	cancel   context.CancelCauseFunc
+}
+
 // startTimer cancels a run that becomes slow. The runs can share the timer, because none follows a slow run.
-func (t *sharedTx) startTimer(cancel context.CancelCauseFunc) {
-	if t.timed.Store(&cancel); t.timer == nil {
-		t.timer = time.AfterFunc(slow, func() { (*t.timed.Load())(errSlow) })
+func (t *sharedTx) startTimer(run *sharedRun) {
+	if t.timed.Store(run); t.timer == nil {
+		t.timer = time.AfterFunc(slow, func() { t.timed.Load().cancel(errSlow) })
 	} else {
 		t.timer.Reset(slow)
 	}
 }
 
-// run runs the handler for one message, which stays in t.failed unless the handler succeeds.
-func (t *sharedTx) run(ctx context.Context, m *member) error {
-	t.failed, t.err = []*member{m}, m.ctx.Err()
+// run runs the handler for member i, which stays in t.failed unless the handler succeeds.
+func (t *sharedTx) run(ctx context.Context, i int) error {
+	m := t.members[i]
+	t.failed, t.err = t.members[i:i+1], m.ctx.Err()
 	if t.err != nil { // canceled before its handler started
 		return t.err
 	}
 	t.err = errUnfinished
-	own, cancel := context.WithCancelCause(t.slot.Carry(withTenant(m.ctx, m.key)))
-	m.cancel = cancel
-	t.startTimer(cancel)
+	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}}
+	own, cancel := context.WithCancelCause(&run.slot)
+	run.cancel, m.cancel = cancel, cancel
+	t.startTimer(run)
 	defer t.timer.Stop()
 	own, m.loan = uow.Lend(own, ctx)
 	t.ran = append(t.ran, m)
-	handling := &delivery.Handling{Context: own, Mode: delivery.InShared, Keys: func() []inbox.Key { return keysOf(t.members) }}
+	handling := &run.handling
+	handling.Context, handling.Mode, handling.Keys = own, delivery.InShared, t.keys
 	m.msg.SetContext(handling)
 	defer func() {
 		_ = m.loan.End() // in case the handler panicked
@@ -346,7 +358,7 @@ func (t *sharedTx) settle() (left []*member) {
 		default:
 			metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
-		m.answer <- nil
+		m.reply(nil)
 	}
 	return left
 }

@@ -31,8 +31,24 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	if whole == nil {
 		return Attach(ctx, from), &Loan{}
 	}
-	part := &tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}
-	return context.WithValue(ctx, contextKey{}, &carried{tx: part, outer: carriedBy(from).outer}), &Loan{part: part, refusals: ambient.Refusals()}
+	l := &lent{Context: ctx, part: tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}}
+	l.carried, l.loan = carried{tx: &l.part, outer: carriedBy(from).outer}, Loan{part: &l.part, refusals: ambient.Refusals()}
+	return l, &l.loan
+}
+
+// lent is the context that Lend returns. Its fields share an allocation.
+type lent struct {
+	context.Context
+	part    tx
+	carried carried
+	loan    Loan
+}
+
+func (l *lent) Value(key any) any {
+	if key == (contextKey{}) {
+		return &l.carried
+	}
+	return l.Context.Value(key)
 }
 
 // End revokes the transaction from the context that [Lend] returned. If End returns an error, the

@@ -59,10 +59,19 @@ func (r *Request) Value(key any) any {
 	return r.Context.Value(key)
 }
 
-// Carry returns a context for a message that is handled in r's transaction, but whose context is
-// not derived from r.
-func (r *Request) Carry(ctx context.Context) context.Context {
-	return context.WithValue(ctx, requestKey{}, r)
+// Carrier is the context of a message that is handled in a request's transaction, but whose context is
+// not derived from that request.
+type Carrier struct {
+	context.Context
+	Request *Request
+}
+
+// Value implements context.Context.
+func (c *Carrier) Value(key any) any {
+	if key == (requestKey{}) {
+		return c.Request
+	}
+	return c.Context.Value(key)
 }
 
 func requestIn(ctx context.Context) *Request {
