@@ -136,7 +136,10 @@ func (s *subscription) skipSubscriber() bool {
 		return false
 	}
 	spec := s.request.spec
-	inner, _ := transport.Split(s.subscriber)
+	inner := s.subscriber
+	if !isConfigured(inner) { // see bypass
+		inner, _ = transport.Split(inner)
+	}
 	for c, ok := inner.(*configured); ok; c, ok = c.Subscriber.(*configured) {
 		c.apply(&spec)
 	}

@@ -21,7 +21,8 @@ import (
 // subscription passes messages from the broker and from the inbox to a handler.
 type subscription struct {
 	*handler
-	subscriber message.Subscriber // Watermill's decorator
+	subscriber message.Subscriber
+	addValues  func(*message.Message) // must be called for each received message; see bypass
 	request    *subscribeRequest
 
 	ctx                  context.Context
@@ -37,7 +38,8 @@ type subscription struct {
 	label  string       // names the handler in health errors
 	broker *brokerCheck // nil if the subscriber cannot be checked
 
-	backlog delivery.Backlog // see pausedBacklog
+	backlog       delivery.Backlog // see pausedBacklog
+	partitionKeys map[int32]string // see keyOfPartition
 
 	previous  *message.Message   // see detectConcurrency
 	inFlight  []passed           // can include settled messages
@@ -131,8 +133,9 @@ func (s *subscription) pump(ctx context.Context) {
 		case msg, open := <-s.in:
 			if !open {
 				s.reportEnd(ctx, "the subscriber closed its message channel")
+				return
 			}
-			if !open || !s.ensureStarted(msg) {
+			if s.addValues(msg); !s.ensureStarted(msg) {
 				return
 			}
 			if started != nil && !s.needsRescue(msg) {
@@ -148,7 +151,7 @@ func (s *subscription) pump(ctx context.Context) {
 			if !open {
 				s.reportEnd(ctx, "the subscription to the inbox's stored messages has ended")
 				stored = nil
-			} else if !s.pass(ctx, msg) {
+			} else if s.addValues(msg); !s.pass(ctx, msg) {
 				return
 			}
 		}
@@ -389,6 +392,7 @@ func settled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m
 // send, and would block without a receiver.
 func (s *subscription) drain(in <-chan *message.Message) {
 	for msg := range in {
+		s.addValues(msg)
 		s.requeue(msg)
 	}
 	if in == s.in {

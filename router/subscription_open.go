@@ -16,16 +16,17 @@ import (
 // and when the subscriber is closed, so that running handlers can finish during shutdown. Watermill
 // alone would cancel their contexts first.
 type guard struct {
-	inner  message.Subscriber
-	router *Router
+	inner     message.Subscriber
+	addValues func(*message.Message) // see bypass
+	router    *Router
 }
 
 func (r *Router) guard(decorated message.Subscriber) (message.Subscriber, error) {
-	inner := expose(decorated)
+	inner, addValues := bypass(decorated)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.subscribers = append(r.subscribers, inner)
-	return &guard{inner, r}, nil
+	return &guard{inner, addValues, r}, nil
 }
 
 // Subscribe never returns an error, because Watermill would then leak a goroutine. It records the
@@ -95,8 +96,8 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 			router: g.router, policy: g.router.handlerPolicy(), concurrent: make(chan struct{}), halted: make(chan struct{}),
 			ending: make(chan struct{}), finished: make(chan struct{}), stopped: make(chan struct{}), drained: make(chan struct{}),
 		},
-		subscriber: g.inner, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
-		prepared: make(chan struct{}),
+		subscriber: g.inner, addValues: g.addValues, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
+		prepared: make(chan struct{}), partitionKeys: map[int32]string{},
 	}
 	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{Interrupt: s.interrupt, OnInbox: s.serve, CannotRequeue: s.cannotRequeue, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnHasOrderingKey: s.hasOrderingKey, OnRecordOrder: s.offerRecordOrder, MeterProvider: g.router.cfg.MeterProvider, OnDefaultInFlight: s.noteDefaultInFlight, OnPolicy: s.offerPolicy, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {

@@ -53,7 +53,7 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 		hold.RecordKeys = s.recordKeys(record)
 	}
 	if hold.AckDelay = p.holdLimit(); byPartition {
-		hold.Key = partitionKey(p.spec.topic, record.Partition)
+		hold.Key = s.keyOfPartition(record.Partition)
 	}
 	return hold
 }
@@ -62,7 +62,17 @@ func (s *subscription) recordKeys(r *introspect.Record) (none delivery.RecordKey
 	if len(r.Key) == 0 {
 		return none
 	}
-	return delivery.RecordKeys{Record: rowformat.StorableKey(string(r.Key)), Partition: partitionKey(s.plan.spec.topic, r.Partition)}
+	return delivery.RecordKeys{Record: rowformat.StorableKey(string(r.Key)), Partition: s.keyOfPartition(r.Partition)}
+}
+
+// keyOfPartition caches the results of partitionKey.
+func (s *subscription) keyOfPartition(partition int32) string {
+	key, ok := s.partitionKeys[partition]
+	if !ok {
+		key = partitionKey(s.plan.spec.topic, partition)
+		s.partitionKeys[partition] = key
+	}
+	return key
 }
 
 func partitionKey(topic string, partition int32) string {
@@ -130,12 +140,15 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	if p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent || p.spec.cfg.Joiner != nil {
 		return delivery.Hold{}
 	}
-	key := rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
+	var key string
 	partition, partitioned := p.transport.Partition(msg.Context())
-	if partitioned {
+	switch {
+	case partitioned:
 		key = partitionKey(p.spec.topic, partition)
-	} else if p.transport.Concurrent || !p.transport.Flat && !rescues {
+	case p.transport.Concurrent || !p.transport.Flat && !rescues:
 		return delivery.Hold{} // a key for the topic could block unrelated messages
+	default:
+		key = rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
 	}
 	// A failed message stays unacked in the broker instead of being stored in two cases. First, the
 	// subscriber's ordering is unknown. Second, OrderingKey is set and Retry.Aside is Off: the

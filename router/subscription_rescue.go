@@ -72,7 +72,7 @@ func (s *subscription) finishRescue() {
 			if !open {
 				return
 			}
-			if !s.needsRescue(msg) {
+			if s.addValues(msg); !s.needsRescue(msg) {
 				s.requeue(msg)
 				return
 			}
@@ -276,6 +276,7 @@ func (s *subscription) saveRemaining() {
 				s.awaitSettled(time.After(time.Until(deadline)))
 				return
 			}
+			s.addValues(msg)
 			save(msg)
 		case <-ctx.Done():
 			return

@@ -11,6 +11,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
@@ -155,7 +156,7 @@ type subscribeRequest struct {
 
 // substitute is a context value that makes [configured.Subscribe] call the subscribe field instead
 // of the real subscriber. Messages from another source, such as the inbox, then pass through
-// Watermill's subscriber decorator, which adds the handler's name and topics to their contexts.
+// Watermill's subscriber decorator too, if [bypass] has left it in place.
 type substitute struct {
 	subscribe func(context.Context, string) (<-chan *message.Message, error)
 	request   *subscribeRequest
@@ -191,15 +192,26 @@ func (s handlerSpec) subscriber() message.Subscriber {
 	return nil
 }
 
-// expose rebuilds Watermill's subscriber decorator with the [configured] wrapper type inside, if
-// that wrapper is missing. The router needs the wrapper to inspect the subscriber and to deliver
-// retries. If the decorator's unexported fields cannot be read, expose returns it unchanged.
-func expose(decorated message.Subscriber) message.Subscriber {
-	if inner, transform := transport.Split(decorated); inner != nil && transform != nil && !isConfigured(inner) {
-		// This decorator never returns an error.
-		decorated, _ = message.MessageTransformSubscriberDecorator(transform)(configure(inner, func(*handlerSpec) {}))
+// bypass takes apart Watermill's subscriber decorator, whose goroutine only adds the handler's name and
+// topics to each message's context. It returns the subscriber inside, and a function that adds those values.
+// The subscriber has a [configured] wrapper, which the router needs to inspect it and to deliver retries.
+//
+// If the decorator's unexported fields cannot be read, the decorator stays in place.
+func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(*message.Message)) {
+	inner, transform := transport.Split(decorated)
+	if inner == nil || transform == nil {
+		return decorated, func(*message.Message) {}
 	}
-	return decorated
+	if !isConfigured(inner) {
+		inner = configure(inner, func(*handlerSpec) {})
+	}
+	sample := message.NewMessage("", nil)
+	transform(sample)
+	if !introspect.HasOnlyKeys(sample.Context(), delivery.IsRouterKey) { // a new value may differ between messages
+		return inner, transform
+	}
+	values := delivery.RouterValuesOf(sample.Context())
+	return inner, func(msg *message.Message) { msg.SetContext(values.AddTo(msg.Context())) }
 }
 
 // identify finds the name and topics of a handler that was added directly to the embedded Watermill
@@ -218,6 +230,7 @@ func (s *subscription) identify() {
 		return
 	}
 	for msg := range in {
+		s.addValues(msg)
 		ctx := msg.Context()
 		spec.name, spec.publishTopic = message.HandlerNameFromCtx(ctx), message.PublishTopicFromCtx(ctx)
 		// A decorator can subscribe to another topic.

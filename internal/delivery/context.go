@@ -87,6 +87,35 @@ var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
 // IsRouterKey reports whether key is a context key of Watermill's router.
 func IsRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
 
+// RouterValues are the values that Watermill's router adds to the context of each message of a handler.
+type RouterValues struct{ keys, values []any }
+
+// RouterValuesOf returns the values of Watermill's router in ctx.
+func RouterValuesOf(ctx context.Context) *RouterValues {
+	v := &RouterValues{}
+	for _, key := range routerKeys {
+		if value := ctx.Value(key); value != nil {
+			v.keys, v.values = append(v.keys, key), append(v.values, value)
+		}
+	}
+	return v
+}
+
+// AddTo returns ctx with the values. It needs one context for all of them.
+func (v *RouterValues) AddTo(ctx context.Context) context.Context { return &routed{ctx, v} }
+
+type routed struct {
+	context.Context
+	*RouterValues
+}
+
+func (r *routed) Value(key any) any {
+	if i := slices.Index(r.keys, key); i >= 0 {
+		return r.values[i]
+	}
+	return r.Context.Value(key)
+}
+
 func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	for _, read := range accessors {
 		keys = append(keys, KeyOf(func(ctx context.Context) { read(ctx) }))

@@ -86,6 +86,16 @@ func checkContexts(withValue func(context.Context, any, any) context.Context) er
 	return unreadable(Type{"context", "Context"}, "its keys cannot be listed")
 }
 
+// HasOnlyKeys reports whether ctx only adds values to context.Background, all with keys that known accepts.
+func HasOnlyKeys(ctx context.Context, known func(key any) bool) bool {
+	for t, key := range contextEntries(ctx, nil) {
+		if !known(key) && t != reflect.TypeOf(context.Background()) {
+			return false
+		}
+	}
+	return true
+}
+
 // CheckValues returns an error if watermill-kafka or watermill-sql has put unexpected values in a
 // message's context. subscription is the context that Subscribe received.
 func CheckValues(ctx, subscription context.Context) error {
