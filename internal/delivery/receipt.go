@@ -41,15 +41,30 @@ type Slot interface {
 
 type receiptKey struct{}
 
-// WithReceipt returns a message context that carries r.
-func WithReceipt(ctx context.Context, r Receipt) context.Context {
-	return context.WithValue(ctx, receiptKey{}, r)
+// ReceiptContext is a message context that carries a Receipt. A subscriber can make it a field of its own
+// state for the delivery, which saves an allocation. It must not change once it is in use.
+type ReceiptContext struct {
+	context.Context
+	Receipt Receipt
 }
+
+// Value implements [context.Context].
+func (c *ReceiptContext) Value(key any) any {
+	if key == (receiptKey{}) {
+		return &c.Receipt
+	}
+	return c.Context.Value(key)
+}
+
+// WithReceipt returns a message context that carries r.
+func WithReceipt(ctx context.Context, r Receipt) context.Context { return &ReceiptContext{ctx, r} }
 
 // ReceiptIn returns the receipt of ctx, or the zero Receipt.
 func ReceiptIn(ctx context.Context) Receipt {
-	r, _ := ctx.Value(receiptKey{}).(Receipt)
-	return r
+	if r, ok := ctx.Value(receiptKey{}).(*Receipt); ok {
+		return *r
+	}
+	return Receipt{}
 }
 
 // Unreadable describes a message that its subscriber's marshaler cannot decode.

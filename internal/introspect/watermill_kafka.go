@@ -55,9 +55,19 @@ type Record struct {
 	Key       []byte
 }
 
-// values returns the fields under the numbers of kafkaTypes.
-func (r *Record) values() map[int64]any {
-	return map[int64]any{1: r.Partition, 2: r.Offset, 3: r.Timestamp, 4: r.Key}
+// value returns the field with a number of kafkaTypes, or nil.
+func (r *Record) value(number int64) any {
+	switch number {
+	case 1:
+		return r.Partition
+	case 2:
+		return r.Offset
+	case 3:
+		return r.Timestamp
+	case 4:
+		return r.Key
+	}
+	return nil
 }
 
 func (r *Record) set(value any) {
@@ -77,19 +87,21 @@ type recordKey struct{}
 
 // WithRecord returns a context that carries r. watermill-kafka's functions can read it too, because
 // a service that replaces its subscriber may still derive message IDs from them.
-func WithRecord(ctx context.Context, r Record) context.Context { return &recordContext{ctx, r} }
+func WithRecord(ctx context.Context, r Record) context.Context { return &RecordContext{ctx, r} }
 
-type recordContext struct {
+// RecordContext is the result of [WithRecord]. It must not change once it is in use.
+type RecordContext struct {
 	context.Context
-	record Record
+	Record Record
 }
 
-func (c *recordContext) Value(key any) any {
+// Value implements [context.Context].
+func (c *RecordContext) Value(key any) any {
 	if key == (recordKey{}) {
-		return &c.record
+		return &c.Record
 	}
 	if k := reflect.ValueOf(key); k.CanInt() && isKafkaKey(key) {
-		return c.record.values()[k.Int()]
+		return c.Record.value(k.Int())
 	}
 	return c.Context.Value(key)
 }

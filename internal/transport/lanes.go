@@ -7,35 +7,49 @@ import (
 
 // KeyQueues has one FIFO queue for each ordering key in use. Only the first element of a queue may
 // run. Elements with an empty key are not queued. The zero value is ready to use.
-type KeyQueues[T comparable] struct{ byKey map[string][]T }
+type KeyQueues[T any] struct {
+	byKey map[string]*KeyEntry[T] // the last entry of each queue
+}
 
-// Push appends v to its key's queue, and reports whether v may run.
-func (q *KeyQueues[T]) Push(key string, v T) (first bool) {
+// KeyEntry is an element of [KeyQueues]. The caller provides it, so that queuing does not allocate.
+type KeyEntry[T any] struct {
+	Value T
+
+	key        string // empty unless the entry is queued
+	prev, next *KeyEntry[T]
+}
+
+// Push appends e to the queue of key, and reports whether e may run.
+func (q *KeyQueues[T]) Push(key string, e *KeyEntry[T]) (first bool) {
 	if key == "" {
 		return true
 	}
 	if q.byKey == nil {
-		q.byKey = map[string][]T{}
+		q.byKey = map[string]*KeyEntry[T]{}
 	}
-	queue := append(q.byKey[key], v)
-	q.byKey[key] = queue
-	return len(queue) == 1
+	if e.key, e.prev = key, q.byKey[key]; e.prev != nil {
+		e.prev.next = e
+	}
+	q.byKey[key] = e
+	return e.prev == nil
 }
 
-// Remove removes v from its key's queue. It returns the element that may run as a result, if any.
-func (q *KeyQueues[T]) Remove(key string, v T) (next T, ok bool) {
-	queue := q.byKey[key]
-	switch i := slices.Index(queue, v); {
-	case i > 0:
-		q.byKey[key] = slices.Delete(queue, i, i+1)
-	case i == 0 && len(queue) == 1:
-		delete(q.byKey, key)
-	case i == 0:
-		clear(queue[:1])
-		q.byKey[key] = queue[1:]
-		return queue[1], true
+// Remove removes e from its queue, if it is queued. It returns the element that may run as a result, if any.
+func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
+	switch {
+	case e.key == "":
+	case e.prev == nil && e.next == nil:
+		delete(q.byKey, e.key)
+	case e.prev == nil:
+		e.next.prev = nil
+		next, ok = e.next.Value, true
+	case e.next == nil:
+		e.prev.next, q.byKey[e.key] = nil, e.prev
+	default:
+		e.prev.next, e.next.prev = e.next, e.prev
 	}
-	return next, false
+	e.key, e.prev, e.next = "", nil, nil
+	return next, ok
 }
 
 // Lanes is [KeyQueues] for messages that each wait in a goroutine. A key's queue is called its lane.
@@ -45,51 +59,51 @@ type Lanes struct {
 	queues  KeyQueues[chan struct{}] // only the first channel of a lane is closed
 	queued  int                      // the number of elements in queues
 	unknown bool                     // the only element has UnknownKey
-	held    []laneEntry              // not yet in queues, because of UnknownKey
+	held    []*laneEntry             // not yet in queues, because of UnknownKey
 }
 
 type laneEntry struct {
 	key  string
-	turn chan struct{}
+	turn KeyEntry[chan struct{}]
 }
 
 // Join adds a message to the end of its key's lane. turn is closed when all earlier messages have
 // left the lane. The caller must call leave exactly once, and may do so before its turn. A message
 // with an empty key does not wait. A message with [UnknownKey] is in every lane.
 func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
-	e := laneEntry{key, make(chan struct{})}
+	e := &laneEntry{key, KeyEntry[chan struct{}]{Value: make(chan struct{})}}
 	if key == "" {
-		close(e.turn)
-		return e.turn, func() {}
+		close(e.turn.Value)
+		return e.turn.Value, func() {}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.held) > 0 || !l.enter(e) {
 		l.held = append(l.held, e)
 	}
-	return e.turn, func() { l.leave(e) }
+	return e.turn.Value, func() { l.leave(e) }
 }
 
 // enter adds e to its queue, unless a message with UnknownKey would share the queues with another message.
-func (l *Lanes) enter(e laneEntry) bool {
+func (l *Lanes) enter(e *laneEntry) bool {
 	if l.queued > 0 && (l.unknown || e.key == UnknownKey) {
 		return false
 	}
 	l.queued, l.unknown = l.queued+1, e.key == UnknownKey
-	if l.queues.Push(e.key, e.turn) {
-		close(e.turn)
+	if l.queues.Push(e.key, &e.turn) {
+		close(e.turn.Value)
 	}
 	return true
 }
 
-func (l *Lanes) leave(e laneEntry) {
+func (l *Lanes) leave(e *laneEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i := slices.Index(l.held, e); i >= 0 {
 		l.held = slices.Delete(l.held, i, i+1)
 	} else {
 		l.queued--
-		if next, ok := l.queues.Remove(e.key, e.turn); ok {
+		if next, ok := l.queues.Remove(&e.turn); ok {
 			close(next)
 		}
 	}

@@ -42,22 +42,31 @@ func (DefaultMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Record
 
 // Unmarshal never fails. If a header occurs several times, its last value is used.
 func (DefaultMarshaler) Unmarshal(r *kgo.Record) (*message.Message, error) {
-	msg := message.NewMessage("", r.Value)
-	msg.UUID, msg.Metadata = readHeaders(r, msg.Metadata)
+	msg := message.NewMessage(string(idHeader(r)), r.Value)
+	for _, h := range r.Headers {
+		if h.Key != UUIDHeaderKey {
+			e := cloneEntry(h)
+			msg.Metadata[e.key] = e.value
+		}
+	}
 	return msg, nil
 }
 
-// readHeaders returns the record's ID, and adds copies of its other headers to metadata, which may be nil.
-func readHeaders(r *kgo.Record, metadata message.Metadata) (id string, _ message.Metadata) {
+// idHeader returns the value of the record's last ID header, or nil.
+func idHeader(r *kgo.Record) (id []byte) {
 	for _, h := range r.Headers {
 		if h.Key == UUIDHeaderKey {
-			id = string(h.Value)
-			continue
+			id = h.Value
 		}
-		if metadata == nil {
-			metadata = message.Metadata{}
-		}
-		metadata[strings.Clone(h.Key)] = string(h.Value)
 	}
-	return id, metadata
+	return id
+}
+
+// cloneEntry copies a header, whose key can refer to the whole fetch response.
+func cloneEntry(h kgo.RecordHeader) entry {
+	var b strings.Builder
+	b.Grow(len(h.Key) + len(h.Value))
+	b.WriteString(h.Key)
+	b.Write(h.Value)
+	return entry{b.String()[:len(h.Key)], b.String()[len(h.Key):]}
 }

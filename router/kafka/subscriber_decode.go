@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,23 +22,42 @@ import (
 
 // decode returns the record to schedule for fetched.
 func (q *subscription) decode(fetched *kgo.Record) *record {
-	r := &record{Record: describe(fetched)}
-	if q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.rules.KeyOf == nil { // no function needs a message yet
-		r.uuid, r.metadata = readHeaders(fetched, nil)
-	}
-	if r.orderingKey = string(r.Key); r.uuid != "" {
-		r.payload = bytes.Clone(fetched.Value)
+	r := new(record)
+	if id := idHeader(fetched); len(id) > 0 && q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.rules.KeyOf == nil {
+		r.decodeDefault(fetched, id) // no function needs a message yet
 	} else {
 		q.decodeMessage(r, fetched)
 	}
 	r.size = len(r.Key) + len(r.uuid) + max(len(r.payload), len(fetched.Value))
-	for key, value := range r.metadata {
-		r.size += len(key) + len(value)
+	for _, e := range r.metadata {
+		r.size += len(e.key) + len(e.value)
 	}
 	return r
 }
 
+// decodeDefault has the result of [DefaultMarshaler.Unmarshal], but copies the record with fewer allocations.
+func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
+	r.Partition, r.Offset, r.Timestamp = fetched.Partition, fetched.Offset, fetched.Timestamp
+	r.Key, r.payload = cloneBoth(fetched.Key, fetched.Value)
+	text := string(fetched.Key) + string(id)
+	r.orderingKey, r.uuid = text[:len(fetched.Key)], text[len(fetched.Key):]
+	r.metadata = make([]entry, 0, len(fetched.Headers)-1)
+	for _, h := range fetched.Headers {
+		if h.Key != UUIDHeaderKey {
+			r.metadata = append(r.metadata, cloneEntry(h))
+		}
+	}
+}
+
+func (r *record) setMessage(msg *message.Message) {
+	r.uuid, r.payload, r.metadata = msg.UUID, msg.Payload, make([]entry, 0, len(msg.Metadata))
+	for key, value := range msg.Metadata {
+		r.metadata = append(r.metadata, entry{key, value})
+	}
+}
+
 func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
+	r.Record, r.orderingKey = describe(fetched), string(fetched.Key)
 	msg, err := q.unmarshal(fetched)
 	if err != nil {
 		r.unreadable = &delivery.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
@@ -48,13 +68,14 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 		msg.SetContext(introspect.WithRecord(q.ctx, r.Record))
 		r.orderingKey, r.keyed = q.rules.KeyOf(msg), err == nil
 	}
-	r.uuid, r.payload, r.metadata = msg.UUID, msg.Payload, msg.Metadata
+	r.setMessage(msg)
 }
 
 // retryDecoding runs the unmarshaler again for an unreadable record.
 func (q *subscription) retryDecoding(r *record) {
 	if msg, err := q.decodeAgain(r.payload, r.unreadable.Original); err == nil {
-		r.uuid, r.payload, r.metadata, r.unreadable = msg.UUID, msg.Payload, msg.Metadata, nil
+		r.setMessage(msg)
+		r.unreadable = nil
 	}
 }
 
@@ -112,6 +133,15 @@ func cloneRecord(r *kgo.Record) *kgo.Record {
 		clone.Headers[i] = kgo.RecordHeader{Key: strings.Clone(h.Key), Value: bytes.Clone(h.Value)}
 	}
 	return &clone
+}
+
+// cloneBoth is like [bytes.Clone] for two slices, with one allocation.
+func cloneBoth(a, b []byte) (_, _ []byte) {
+	if len(a) == 0 || len(b) == 0 { // nil differs from empty
+		return bytes.Clone(a), bytes.Clone(b)
+	}
+	both := slices.Concat(a, b)
+	return both[:len(a):len(a)], both[len(a):]
 }
 
 // recordID returns the ID of a record that has none. The digest distinguishes records that have the

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -142,13 +141,7 @@ func (q *subscription) send(r *record) {
 		q.deliveries.Go(func() { q.redeliver(r) })
 		return
 	}
-	ctx, cancel := context.WithCancel(r.partition.ctx)
-	ctx = delivery.WithReceipt(introspect.WithRecord(ctx, r.Record), delivery.Receipt{
-		Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
-		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot, Arrived: r.arrived,
-	})
-	msg := message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))
-	maps.Copy(msg.Metadata, r.metadata)
+	msg, cancel := r.newMessage()
 	select {
 	case q.out <- msg:
 		q.watch(sent{record: r, acked: msg.Acked(), nacked: msg.Nacked(), cancel: cancel})
@@ -158,6 +151,29 @@ func (q *subscription) send(r *record) {
 	}
 	cancel()
 	q.scheduler.fail(r)
+}
+
+// delivered is a message with the layers of its context. They share one allocation with their slot.
+type delivered struct {
+	msg     message.Message
+	record  introspect.RecordContext
+	receipt delivery.ReceiptContext
+}
+
+// newMessage returns the message for r's current slot. It is a copy, because the handler may modify it before a nack.
+func (r *record) newMessage() (*message.Message, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(r.partition.ctx)
+	d := &r.slot.delivered
+	d.record = introspect.RecordContext{Context: ctx, Record: r.Record}
+	d.receipt = delivery.ReceiptContext{Context: &d.record, Receipt: delivery.Receipt{
+		Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
+		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot, Arrived: r.arrived,
+	}}
+	d.msg = *message.NewMessageWithContext(&d.receipt, r.uuid, bytes.Clone(r.payload))
+	for _, e := range r.metadata {
+		d.msg.Metadata[e.key] = e.value
+	}
+	return &d.msg, cancel
 }
 
 func (q *subscription) fields() watermill.LogFields {

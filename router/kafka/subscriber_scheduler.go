@@ -2,13 +2,11 @@ package kafka
 
 import (
 	"container/heap"
-	"container/list"
 	"context"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -52,7 +50,7 @@ type partition struct {
 	setFull func(bool)    // stops or resumes fetching
 
 	// The scheduler's mutex guards the remaining fields.
-	unfinished list.List       // of *record, in order of arrival
+	unfinished recordList      // in order of arrival
 	next       kgo.EpochOffset // the position after the last record; the offset is -1 if unknown
 	bytes      int
 	running    int
@@ -66,7 +64,7 @@ type record struct {
 	introspect.Record
 	uuid        string
 	payload     []byte
-	metadata    message.Metadata
+	metadata    []entry
 	unreadable  *delivery.Unreadable
 	orderingKey string
 	keyed       bool // orderingKey comes from the router, for the decoded message
@@ -77,11 +75,15 @@ type record struct {
 	partition   *partition
 
 	// The scheduler's mutex guards the remaining fields.
-	arrival  uint64
-	position kgo.EpochOffset // fetching from here delivers the record again
-	element  *list.Element
-	slot     *slot // nil unless the record is delivered
+	arrival      uint64
+	position     kgo.EpochOffset // fetching from here delivers the record again
+	older, newer *record         // see recordList
+	inKey        transport.KeyEntry[*record]
+	slot         *slot // nil unless the record is delivered
 }
+
+// entry is an entry of a message's metadata.
+type entry struct{ key, value string }
 
 // slot implements [delivery.Slot] for one delivery of a record.
 type slot struct {
@@ -89,6 +91,8 @@ type slot struct {
 	record  *record
 	held    bool
 	granted chan struct{} // see Resume
+
+	delivered delivered // not used by the scheduler
 }
 
 func newScheduler(inFlight int) *scheduler {
@@ -136,15 +140,16 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 	}
 	for _, r := range records {
 		s.arrivals++
-		r.partition, r.arrival, r.element = p, s.arrivals, p.unfinished.PushBack(r)
+		r.partition, r.arrival, r.inKey.Value = p, s.arrivals, r
+		p.unfinished.push(r)
 		p.bytes += r.size
 		s.bytes += r.size
-		if s.keys.Push(r.orderingKey, r) {
+		if s.keys.Push(r.orderingKey, &r.inKey) {
 			s.enqueue(r)
 		}
 	}
 	p.next = next
-	if !p.full && (p.unfinished.Len() >= s.maxRecords() || p.bytes >= maxPartitionBytes) {
+	if !p.full && (p.unfinished.len >= s.maxRecords() || p.bytes >= maxPartitionBytes) {
 		p.full = true
 		p.setFull(true)
 	}
@@ -162,8 +167,8 @@ func (s *scheduler) seek(p *partition, next kgo.EpochOffset) {
 
 // rewind keeps the unfinished records of a truncated log from committing past the records that replace them.
 func (p *partition) rewind(to kgo.EpochOffset) {
-	for e := p.unfinished.Back(); e != nil && e.Value.(*record).position.Offset > to.Offset; e = e.Prev() {
-		e.Value.(*record).position = to
+	for r := p.unfinished.newest; r != nil && r.position.Offset > to.Offset; r = r.older {
+		r.position = to
 	}
 }
 
@@ -171,8 +176,8 @@ func (p *partition) rewind(to kgo.EpochOffset) {
 func (s *scheduler) position(p *partition) kgo.EpochOffset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if oldest := p.unfinished.Front(); oldest != nil {
-		return oldest.Value.(*record).position
+	if oldest := p.unfinished.oldest; oldest != nil {
+		return oldest.position
 	}
 	return p.next
 }
@@ -181,7 +186,7 @@ func (s *scheduler) position(p *partition) kgo.EpochOffset {
 func (s *scheduler) start() *record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.running < s.inFlight && len(s.ready) > 0 {
+	for s.canStart() {
 		r := heap.Pop(&s.ready).(*record)
 		if s.isLow() {
 			signal(s.drained)
@@ -202,11 +207,11 @@ func (s *scheduler) finish(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := r.partition
-	p.unfinished.Remove(r.element)
+	p.unfinished.remove(r)
 	if p.bytes -= r.size; !p.isStopped() {
 		s.bytes -= r.size
 	}
-	if p.full && p.unfinished.Len() <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2 {
+	if p.full && p.unfinished.len <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2 {
 		p.full = false
 		p.setFull(false)
 	}
@@ -291,8 +296,8 @@ func (s *scheduler) stop(p *partition) {
 	s.ready = slices.DeleteFunc(s.ready, func(r *record) bool { return r.partition == p })
 	s.resuming = slices.DeleteFunc(s.resuming, func(l *slot) bool { return l.record.partition == p })
 	heap.Init(&s.ready)
-	for e := p.unfinished.Front(); e != nil; e = e.Next() {
-		if r := e.Value.(*record); r.slot == nil {
+	for r := p.unfinished.oldest; r != nil; r = r.newer {
+		if r.slot == nil {
 			s.releaseKey(r)
 		}
 	}
@@ -304,12 +309,20 @@ func (s *scheduler) stop(p *partition) {
 func (s *scheduler) enqueue(r *record) {
 	if !r.partition.isStopped() {
 		heap.Push(&s.ready, r)
+		s.signalStartable()
+	}
+}
+
+func (s *scheduler) canStart() bool { return s.running < s.inFlight && len(s.ready) > 0 }
+
+func (s *scheduler) signalStartable() {
+	if s.canStart() {
 		signal(s.startable)
 	}
 }
 
 func (s *scheduler) releaseKey(r *record) {
-	if next, ok := s.keys.Remove(r.orderingKey, r); ok {
+	if next, ok := s.keys.Remove(&r.inKey); ok {
 		s.enqueue(next)
 	}
 }
@@ -345,7 +358,7 @@ func (l *slot) release() {
 		close(p.idle)
 	}
 	l.grant()
-	signal(l.startable)
+	l.signalStartable()
 }
 
 func (s *scheduler) grant() {
@@ -361,6 +374,37 @@ func signal(c chan<- struct{}) {
 	case c <- struct{}{}:
 	default:
 	}
+}
+
+// recordList is a linked list. Unlike container/list, it does not allocate.
+type recordList struct {
+	oldest, newest *record
+	len            int
+}
+
+func (l *recordList) push(r *record) {
+	if r.older = l.newest; r.older == nil {
+		l.oldest = r
+	} else {
+		r.older.newer = r
+	}
+	l.newest = r
+	l.len++
+}
+
+func (l *recordList) remove(r *record) {
+	if r.older == nil {
+		l.oldest = r.newer
+	} else {
+		r.older.newer = r.newer
+	}
+	if r.newer == nil {
+		l.newest = r.older
+	} else {
+		r.newer.older = r.older
+	}
+	r.older, r.newer = nil, nil // a retained context must not keep other records in memory
+	l.len--
 }
 
 // oldestFirst implements [heap.Interface].
