@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -88,6 +89,7 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 		ctx, cancel := w.countContext(r, d)
 		defer cancel()
 		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+		p.Payload = slices.Clone(p.Payload) // the subscriber may deliver these bytes again
 		p.Error, p.Counted = f.cause.Error(), f.counted || d.count != countAttempt
 		attempts, wait, err = w.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration {
 			counted := f
@@ -321,7 +323,7 @@ func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
 func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
 	return inbox.Dead{
 		Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Tenant: r.Key.Tenant, IdempotencyKey: r.Key.IdempotencyKey, Topic: r.Topic,
-		Payload: r.Delivery.Original.Payload, Metadata: r.Delivery.Original.Metadata, Error: cause.Error(), Attempts: attempts,
+		Payload: slices.Clone(r.Delivery.Original.Payload), Metadata: r.Delivery.Original.Metadata, Error: cause.Error(), Attempts: attempts,
 	}
 }
 

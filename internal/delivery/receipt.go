@@ -24,6 +24,8 @@ type Receipt struct {
 	Arrived time.Time
 	// Nacked is set if this process has delivered the message before.
 	Nacked bool
+	// Payload is the read-only copy that the subscriber keeps for a redelivery. It may be nil.
+	Payload []byte
 	// Slot is the message's place in the subscriber's in-flight limit. It may be nil.
 	Slot Slot
 }

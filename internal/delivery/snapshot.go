@@ -20,12 +20,14 @@ type Snapshot struct {
 	options *Options         // see SetOptions
 }
 
-// Capture takes a snapshot of msg. To save allocations, it reuses the payload and metadata of
-// [Delivery.Original] if they are unchanged.
+// Capture takes a snapshot of msg. To save copies, it reuses the payload and metadata of
+// [Delivery.Original], or [Receipt.Payload], if they are unchanged.
 func Capture(msg *message.Message) Snapshot {
 	var s Snapshot
 	if d := In(msg.Context()); d != nil {
 		s = d.Original
+	} else {
+		s.Payload = ReceiptIn(msg.Context()).Payload
 	}
 	s.UUID, s.of, s.options = msg.UUID, msg, attachmentOf(msg).load()
 	if !s.hasPayload(msg) {

@@ -166,7 +166,7 @@ func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	d := &r.slot.delivered
 	d.record = introspect.RecordContext{Context: ctx, Record: r.Record}
 	d.receipt = delivery.ReceiptContext{Context: &d.record, Receipt: delivery.Receipt{
-		Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
+		Payload: r.payload, Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
 		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot, Arrived: r.arrived,
 	}}
 	d.msg = *message.NewMessageWithContext(&d.receipt, r.uuid, bytes.Clone(r.payload))
