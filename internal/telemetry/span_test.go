@@ -1,7 +1,10 @@
 package telemetry
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -36,4 +39,32 @@ func TestC12_SpanIsDescribedUnlessTracingIsOff(t *testing.T) {
 
 	start(sdktrace.NewTracerProvider(sdktrace.WithSampler(sdktrace.NeverSample())))
 	require.Equal(t, 1, calls, "the sampler needs the attributes")
+}
+
+// attachable records spans once it has a Tracer, like the global tracer under automatic instrumentation.
+type attachable struct{ trace.Tracer }
+
+func TestC12_IdleTracerNoticesAutomaticInstrumentation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		global := &attachable{noop.Tracer{}}
+		tracer := &Tracer{tracer: global, kind: trace.WithSpanKind(trace.SpanKindConsumer), placeholder: otel.GetTracerProvider(), created: time.Now()}
+		start := func(ctx context.Context) (context.Context, trace.Span) {
+			return tracer.Start(ctx, nil, func() (string, []attribute.KeyValue) { return "orders", nil })
+		}
+		start(t.Context())
+		ctx, _ := start(t.Context())
+		require.Same(t, t.Context(), ctx)
+
+		recording := sdktrace.NewTracerProvider().Tracer("application")
+		ctx, _ = recording.Start(t.Context(), "publish")
+		ctx, _ = start(ctx)
+		require.False(t, trace.SpanFromContext(ctx).IsRecording(), "a handler must not get the publisher's span")
+
+		global.Tracer = recording
+		time.Sleep(idlePeriod)
+		for range 2 {
+			_, span := start(t.Context())
+			require.True(t, span.IsRecording())
+		}
+	})
 }
