@@ -20,10 +20,10 @@ import (
 // original message is acked or nacked only after the commit or rollback.
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		if s.Shared == nil {
-			growStack[handlerRoom](false)
-		} else {
+		if s.Shared != nil && s.Application.None {
 			growStack[waitingRoom](false)
+		} else {
+			growStack[handlerRoom](false)
 		}
 		delivery.AfterDecorators(msg, !s.CustomID)
 		ctx, delivered, state := msg.Context(), delivery.Capture(msg), redelivery{began: time.Now()}
@@ -73,15 +73,15 @@ type (
 	// handlerRoom is the goroutine stack space that handling a message needs, including the calls into
 	// the database driver. The runtime rounds the stack up to 16 KiB.
 	handlerRoom [9 << 10]byte
-	// waitingRoom is enough for a message whose handler runs in the goroutine of a shared transaction.
-	// The stack then has 8 KiB.
+	// waitingRoom is enough for a message whose handler runs in the goroutine of a shared transaction,
+	// unless the application has middlewares. The stack then has 8 KiB.
 	waitingRoom [4 << 10]byte
 )
 
 // growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
 // message, and copying its stack at every doubling is expensive; see BenchmarkChain in package middleware.
 // For the same reason, the stages keep their rare cases in separate functions, whose large frames are not on
-// the stack while the handler runs.
+// the stack while the handler runs. TestDeliveryFitsItsStackReserve checks both sizes.
 //
 // Entering the function reserves the array. Pass false, so that the array is not also cleared.
 //
