@@ -56,7 +56,7 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 // The zero value is ready to use, and Lanes is safe for concurrent use.
 type Lanes struct {
 	mu      sync.Mutex
-	queues  KeyQueues[chan struct{}] // only the first channel of a lane is closed
+	queues  KeyQueues[chan struct{}] // a channel is closed when it becomes first; nil if it started first
 	queued  int                      // the number of elements in queues
 	unknown bool                     // the only element has UnknownKey
 	held    []*laneEntry             // not yet in queues, because of UnknownKey
@@ -71,29 +71,36 @@ type laneEntry struct {
 // left the lane. The caller must call leave exactly once, and may do so before its turn. A message
 // with an empty key does not wait. A message with [UnknownKey] is in every lane.
 func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
-	e := &laneEntry{key, KeyEntry[chan struct{}]{Value: make(chan struct{})}}
 	if key == "" {
-		close(e.turn.Value)
-		return e.turn.Value, func() {}
+		return noWait, func() {}
 	}
+	e := &laneEntry{key: key}
+	leave = func() { l.leave(e) }
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.held) > 0 || !l.enter(e) {
+	if len(l.held) > 0 || !l.admits(key) {
 		l.held = append(l.held, e)
+	} else if l.enter(e) {
+		return noWait, leave
 	}
-	return e.turn.Value, func() { l.leave(e) }
+	e.turn.Value = make(chan struct{})
+	return e.turn.Value, leave
 }
 
-// enter adds e to its queue, unless a message with UnknownKey would share the queues with another message.
-func (l *Lanes) enter(e *laneEntry) bool {
-	if l.queued > 0 && (l.unknown || e.key == UnknownKey) {
-		return false
-	}
+// noWait is the turn of a message that is first in its lane.
+var noWait = func() <-chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+// admits returns false if a message with UnknownKey would share the queues with another message.
+func (l *Lanes) admits(key string) bool { return l.queued == 0 || !l.unknown && key != UnknownKey }
+
+// enter adds e to its queue, and reports whether it is first.
+func (l *Lanes) enter(e *laneEntry) (first bool) {
 	l.queued, l.unknown = l.queued+1, e.key == UnknownKey
-	if l.queues.Push(e.key, &e.turn) {
-		close(e.turn.Value)
-	}
-	return true
+	return l.queues.Push(e.key, &e.turn)
 }
 
 func (l *Lanes) leave(e *laneEntry) {
@@ -107,7 +114,10 @@ func (l *Lanes) leave(e *laneEntry) {
 			close(next)
 		}
 	}
-	for len(l.held) > 0 && l.enter(l.held[0]) {
+	for len(l.held) > 0 && l.admits(l.held[0].key) {
+		if next := l.held[0]; l.enter(next) {
+			close(next.turn.Value)
+		}
 		l.held = l.held[1:]
 	}
 }

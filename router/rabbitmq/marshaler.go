@@ -156,8 +156,8 @@ func fits(p amqp.Publishing) error {
 
 // Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
 func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
-	metadata := make(message.Metadata, len(d.Headers)+4)
-	id := ""
+	msg := message.NewMessage("", d.Body)
+	metadata, id := msg.Metadata, ""
 	for name, value := range d.Headers {
 		if name == m.uuidHeader() {
 			id = text(value)
@@ -195,7 +195,6 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	if d.Redelivered {
 		set(MetadataRedelivered, "true")
 	}
-	msg := message.NewMessage(id, d.Body)
-	msg.Metadata = metadata
+	msg.UUID = id
 	return msg, nil
 }

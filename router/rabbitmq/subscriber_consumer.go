@@ -247,45 +247,42 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		c.enqueue(d, msg, unread)
 		return true
 	}
-	ctx, cancel := context.WithCancel(c.ctx)
-	rescue, givenBack := c.needsRescue(d), new(atomic.Bool)
+	p := &passed{msg: msg, tag: d.DeliveryTag, headers: d.Headers}
+	var ctx context.Context
+	ctx, p.cancel = context.WithCancel(c.ctx)
+	rescue := c.needsRescue(d)
 	transport.MarkRedelivered(msg, d.Redelivered)
-	msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Unreadable: unread, Rescue: rescue, GivenBack: givenBack}))
-	tag, headers := d.DeliveryTag, d.Headers // capturing d would move it to the heap
-	c.acks.handed(tag)
-	await := func() {
-		defer cancel()
-		c.await(msg, tag, headers, givenBack, unread)
-	}
+	msg.SetContext(p.attach(ctx, delivery.Receipt{Unreadable: unread, Rescue: rescue}))
+	c.acks.handed(p.tag)
 	if rescue {
-		c.handRescue(msg, d.DeliveryTag, await)
+		c.handRescue(p)
 		return true
 	}
 	if c.rescuesWaiting.Wait(); !c.hand(msg) {
-		cancel()
-		c.waiting = append(c.waiting, d.DeliveryTag)
+		p.cancel()
+		c.waiting = append(c.waiting, p.tag)
 		return false
 	}
 	c.handed.Add(1)
-	go await()
+	go c.await(p)
 	return true
 }
 
 // handRescue calls hand and then await in the background. Blocking would leave later rescues in the
 // driver's buffer, which is discarded if the channel is lost.
-func (c *consumer) handRescue(msg *message.Message, tag uint64, await func()) {
-	c.trackRescue(msg)
+func (c *consumer) handRescue(p *passed) {
+	c.trackRescue(p.msg)
 	c.handed.Add(1)
 	c.rescuesWaiting.Add(1)
 	go func() {
-		sent := c.hand(msg)
+		sent := c.hand(p.msg)
 		if c.rescuesWaiting.Done(); sent {
-			await()
+			c.await(p)
 			return
 		}
 		defer c.handed.Done()
 		if c.delayRequeue(0); !c.returnsOnClose() {
-			c.acks.giveBack(tag)
+			c.acks.giveBack(p.tag)
 		}
 	}()
 }

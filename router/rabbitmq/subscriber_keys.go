@@ -3,8 +3,6 @@ package rabbitmq
 import (
 	"bytes"
 	"context"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -51,16 +49,21 @@ type keyed struct {
 	counted  int64 // the delivery count that the broker has reported
 	failures int64 // failed deliveries from the process, which the broker has not counted
 	nacked   bool
-	detach   func() // tells the consumer that the message no longer needs the channel
+	detached bool
+}
+
+// detach tells the consumer that the message no longer needs the channel. Only the message's goroutine calls it.
+func (c *consumer) detach(k *keyed) {
+	if !k.detached {
+		k.detached = true
+		c.handed.Done()
+	}
 }
 
 // enqueue adds a message to its lane. The prefetch count limits the number of waiting messages.
 func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delivery.Unreadable) {
 	transport.MarkRedelivered(msg, d.Redelivered)
-	k := &keyed{
-		template: msg, tag: d.DeliveryTag, arrived: time.Now(), unread: unread,
-		counted: deliveryCount(d), detach: sync.OnceFunc(c.handed.Done),
-	}
+	k := &keyed{template: msg, tag: d.DeliveryTag, arrived: time.Now(), unread: unread, counted: deliveryCount(d)}
 	if unread == nil {
 		k.key = c.keyOf(msg)
 	}
@@ -80,7 +83,7 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delive
 	go func() {
 		// A message leaves its lane unsettled only if the consumer is halted, so that its successors
 		// cannot start.
-		defer k.detach()
+		defer c.detach(k)
 		defer leave()
 		defer msg.Nack()
 		select {
@@ -117,8 +120,7 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	}
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
-	givenBack := new(atomic.Bool)
-	msg := c.copyOf(ctx, k, givenBack)
+	msg, r := c.copyOf(ctx, k)
 	if c.halted.Err() != nil || c.ending() { // select does not prefer this case
 		return 0, false
 	}
@@ -131,13 +133,13 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	case <-msg.Acked():
 		c.acks.ack(k.tag)
 	case <-msg.Nacked():
-		if givenBack.Load() {
+		if r.givenBack.Load() {
 			return minRedeliveryDelay, true
 		}
 		return nackDelay, c.failed(k)
 	case <-c.gone:
 		// The broker redelivers the message. The redelivery waits in the lane until this handler ends.
-		k.detach()
+		c.detach(k)
 		select {
 		case <-msg.Acked():
 		case <-msg.Nacked():
@@ -187,16 +189,16 @@ func (c *consumer) mustStore(k *keyed) bool {
 }
 
 // copyOf returns the message for one delivery. A handler can modify it without affecting the next.
-func (c *consumer) copyOf(ctx context.Context, k *keyed, givenBack *atomic.Bool) *message.Message {
-	receipt := delivery.Receipt{Unreadable: k.unread, Rescue: c.mustStore(k), Keyed: true, OrderingKey: k.key, GivenBack: givenBack}
+func (c *consumer) copyOf(ctx context.Context, k *keyed) (*message.Message, *receipt) {
 	msg := k.template.Copy()
 	msg.Payload = bytes.Clone(msg.Payload)
 	if k.nacked { // the router then keeps the message out of shared transactions
 		transport.MarkRedelivered(msg, true)
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
-	msg.SetContext(delivery.WithReceipt(ctx, receipt))
-	return msg
+	r := new(receipt)
+	msg.SetContext(r.attach(ctx, delivery.Receipt{Unreadable: k.unread, Rescue: c.mustStore(k), Keyed: true, OrderingKey: k.key}))
+	return msg, r
 }
 
 // finishRunning gives the running handlers of a halted consumer up to CloseTimeout, so that their

@@ -16,8 +16,10 @@ func TestB15_MessageIsStoredBeforeTheConsumerTimeout(t *testing.T) {
 	for _, stores := range []bool{true, false} {
 		c := &consumer{subscription: &subscription{subscriber: &Subscriber{}, rescue: &transport.Rescue{Possible: func(context.Context) bool { return stores }}}}
 		k := &keyed{tag: 1, template: message.NewMessage("m", nil), arrived: time.Now()}
-		require.False(t, delivery.ReceiptIn(c.copyOf(t.Context(), k, nil).Context()).Rescue)
+		msg, _ := c.copyOf(t.Context(), k)
+		require.False(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		k.arrived = k.arrived.Add(-maxLaneWait - time.Second)
-		require.Equal(t, stores, delivery.ReceiptIn(c.copyOf(t.Context(), k, nil).Context()).Rescue)
+		msg, _ = c.copyOf(t.Context(), k)
+		require.Equal(t, stores, delivery.ReceiptIn(msg.Context()).Rescue)
 	}
 }

@@ -1,6 +1,7 @@
 package rabbitmq
 
 import (
+	"context"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -13,16 +14,40 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
+// receipt is the state of one delivery that its context carries.
+type receipt struct {
+	ctx       delivery.ReceiptContext
+	givenBack atomic.Bool
+}
+
+// attach returns the context of the delivery. It must be called only once.
+func (r *receipt) attach(ctx context.Context, facts delivery.Receipt) context.Context {
+	facts.GivenBack = &r.givenBack
+	r.ctx = delivery.ReceiptContext{Context: ctx, Receipt: facts}
+	return &r.ctx
+}
+
+// passed is a delivery of a subscription that does not order by key.
+type passed struct {
+	receipt
+	msg     *message.Message
+	tag     uint64
+	headers amqp.Table
+	cancel  context.CancelFunc
+}
+
 // await waits for the handler's ack or nack and sends it to the broker.
-func (c *consumer) await(msg *message.Message, tag uint64, headers amqp.Table, givenBack *atomic.Bool, unread *delivery.Unreadable) {
+func (c *consumer) await(p *passed) {
+	defer p.cancel()
+	msg, tag := p.msg, p.tag
 	gone, back := false, false
 	select {
 	case <-msg.Acked():
 		c.suspendBeforeAck()
 		c.acks.ack(tag)
 	case <-msg.Nacked():
-		if back = givenBack.Load(); !back {
-			c.fail(tag, !c.subscriber.cfg.Consume.NoRequeueOnNack && !unread.Rejected())
+		if back = p.givenBack.Load(); !back {
+			c.fail(tag, !c.subscriber.cfg.Consume.NoRequeueOnNack && !p.ctx.Receipt.Unreadable.Rejected())
 		}
 	case <-c.gone:
 		gone = true
@@ -30,7 +55,7 @@ func (c *consumer) await(msg *message.Message, tag uint64, headers amqp.Table, g
 	if back { // delay in a goroutine, so that the message's slot is freed
 		go func() {
 			defer c.handed.Done()
-			if c.delayRequeue(redeliveryDelay(headers)); !c.returnsOnClose() && !c.suspendByClosing() {
+			if c.delayRequeue(redeliveryDelay(p.headers)); !c.returnsOnClose() && !c.suspendByClosing() {
 				c.acks.giveBack(tag)
 			}
 		}()
