@@ -97,11 +97,10 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
 		return err
 	}
-	var withdrawn atomic.Bool
 	if plan.StartsLate {
 		state.Stored.Start = sync.OnceValue(func() error {
 			err := d.start(ctx, held)
-			withdrawn.Store(errors.Is(err, errWithdrawn))
+			held.withdrawn.Store(errors.Is(err, errWithdrawn))
 			return err
 		})
 	} else if err := d.start(ctx, held); err != nil {
@@ -127,7 +126,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	switch {
 	case held.hasTransitioned():
 		return errFailed
-	case withdrawn.Load():
+	case held.withdrawn.Load():
 		return errWithdrawn
 	case acked:
 		d.noteFence(held, state)
@@ -151,16 +150,26 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
 		key.Claim = held
 	}
+	held.stored = delivery.Stored{
+		Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1,
+		Failed: held.failedBefore, OnlyWaited: neverWaited,
+	}
+	if held.retry && !held.failedBefore {
+		held.stored.OnlyWaited = held.onlyWaited
+	}
 	state := &delivery.Delivery{
 		Context:  inbox.WithKeyOf(introspect.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
 		Message:  msg,
-		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: maps.Clone(msg.Metadata)},
-		Stored:   &delivery.Stored{Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1},
+		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: e.Message.Metadata},
+		Stored:   &held.stored,
 	}
-	held.state, state.Stored.OnlyWaited, state.Stored.Failed = state, held.onlyWaited, held.failedBefore
+	held.state = state
 	d.source.hold(held)
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
+	}
+	if !maps.Equal(msg.Metadata, e.Message.Metadata) {
+		state.Original.Metadata = maps.Clone(msg.Metadata)
 	}
 	msg.SetContext(state)
 	if !origin.Broker { // a broker's message had no envelope on its first delivery

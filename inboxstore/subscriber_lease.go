@@ -25,11 +25,13 @@ type claim struct {
 	key            inbox.Key
 	acked          <-chan struct{}
 	state          *delivery.Delivery
-	obsolete       atomic.Bool // see [claim.isObsolete]
-	retry          bool        // the row is in the retry queue
-	ordered        bool        // the row has an ordering key
-	failedBefore   bool        // an earlier delivery has failed
-	mayHaveCrashed bool        // an earlier claim has ended without a failure
+	stored         delivery.Stored // state.Stored
+	withdrawn      atomic.Bool     // the lease was lost before a late start
+	obsolete       atomic.Bool     // see [claim.isObsolete]
+	retry          bool            // the row is in the retry queue
+	ordered        bool            // the row has an ordering key
+	failedBefore   bool            // an earlier delivery has failed
+	mayHaveCrashed bool            // an earlier claim has ended without a failure
 
 	readHistory sync.Once // sets neverFailed and historyErr
 	neverFailed bool
@@ -46,12 +48,9 @@ type claim struct {
 // String identifies the row. It never includes the lease token.
 func (c *claim) String() string { return c.lease.String() }
 
-// onlyWaited implements [delivery.Stored.OnlyWaited]. A replay resets the failure count, so only the row's
-// last error shows whether the message has ever failed.
+// onlyWaited implements [delivery.Stored.OnlyWaited] for a retry without counted failures. A replay resets
+// the failure count, so only the row's last error shows whether the message has ever failed.
 func (c *claim) onlyWaited() (bool, error) {
-	if !c.retry || c.failedBefore {
-		return false, nil
-	}
 	c.readHistory.Do(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), settleTimeout)
 		defer cancel()
@@ -59,6 +58,9 @@ func (c *claim) onlyWaited() (bool, error) {
 	})
 	return c.neverFailed, c.historyErr
 }
+
+// neverWaited implements [delivery.Stored.OnlyWaited] for all other messages.
+func neverWaited() (bool, error) { return false, nil }
 
 // claimOf returns the subscriber's lease in key.Claim, if that subscriber uses store or a store
 // with the same rows. It returns nil otherwise.
@@ -234,12 +236,14 @@ func (s *Store) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, e
 		c := claimOf(s, key)
 		claims[i], leases[i], outcomes[i] = c, c.lease, inbox.InFlight
 		c.begin()
-		defer func() {
+	}
+	defer func() {
+		for i, c := range claims {
 			if !fenced[i] {
 				c.end(outcomes[i] == inbox.Duplicate)
 			}
-		}()
-	}
+		}
+	}()
 	current, err := s.complete(ctx, leases)
 	if err != nil {
 		return outcomes, fmt.Errorf("inboxstore: mark a message stored with Accept as processed: %w", err)
@@ -270,26 +274,43 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 	if err != nil {
 		return nil, err
 	}
-	seqs = map[int64]bool{}
-	var path string
+	seqs = make(map[int64]bool, len(leases))
+	var row fencedRow
+	dest := []any{&row.value}
 	read := func(scan func(...any) error) error {
-		var handled any // the row number, or text with the row number and the search path
-		if err := scan(&handled); err != nil {
+		if err := scan(dest...); err != nil {
 			return err
 		}
-		if raw, ok := handled.([]byte); ok {
-			handled = string(raw)
-		}
-		number, schemas, _ := strings.Cut(fmt.Sprint(handled), " ")
-		seq, err := strconv.ParseInt(number, 10, 64)
-		seqs[seq], path = true, schemas
+		seq, err := row.parse()
+		seqs[seq] = true
 		return err
 	}
 	err = s.planner.WhileSmall(ctx, s.sql["before_"+statement], func() error { return s.each(ctx, statement, args, read) })
 	if err == nil && len(seqs) > 0 {
-		err = errors.Join(s.keepTables(ctx, path), s.execIfDefined(ctx, "fence_ledger", args...))
+		err = errors.Join(s.keepTables(ctx, row.path), s.execIfDefined(ctx, "fence_ledger", args...))
 	}
 	return seqs, err
+}
+
+// fencedRow is a result of the fence statement.
+type fencedRow struct {
+	value any // the row number, or text with the row number and the search path
+	path  string
+}
+
+// parse returns the row number, and sets r.path.
+func (r *fencedRow) parse() (seq int64, err error) {
+	var text string
+	switch v := r.value.(type) {
+	case string:
+		text = v
+	case []byte:
+		text = string(v)
+	default:
+		text = fmt.Sprint(v)
+	}
+	text, r.path, _ = strings.Cut(text, " ")
+	return strconv.ParseInt(text, 10, 64)
 }
 
 // fenceStatement returns the name and arguments of the statement that marks the leased messages as
