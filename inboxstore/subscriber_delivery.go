@@ -60,12 +60,11 @@ var (
 	errFailed = fmt.Errorf("the message is retrying or dead: %w", context.Canceled)
 )
 
-// deliver sends one message to the subscription's channel and waits for its ack or nack.
+// deliver sends one message to the subscription's channel and waits for its ack or nack. The forwarder
+// then cancels ctx; see [pausable.Subscribed].
 func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
 	d.open.Add(1)
 	defer d.open.Done()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	held, state := d.prepare(ctx, msg, row)
 	if held.retry && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)

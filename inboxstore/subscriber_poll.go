@@ -20,7 +20,7 @@ import (
 // watched is a subscription's queue in a [Store]. It learns of the rows that other processes commit
 // through notifications and a shared poll.
 type watched struct {
-	outboxstore.Source
+	pausable
 	store  *Store
 	name   string
 	cfg    *SubscriberConfig
@@ -28,7 +28,7 @@ type watched struct {
 }
 
 // watch adds notifications and the shared poll to the named queue. A queue in memory needs neither.
-func (s *Subscriber) watch(name string, queue outboxstore.Source, routerPauses *pauses.Cache) outboxstore.Source {
+func (s *Subscriber) watch(name string, queue pausable, routerPauses *pauses.Cache) outboxstore.Source {
 	if store, ok := s.store.lifecycle().(*Store); ok {
 		return watched{queue, store, name, &s.cfg, pollerKey{s.cfg.Poll, routerPauses}}
 	}

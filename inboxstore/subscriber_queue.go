@@ -248,6 +248,10 @@ type pausable struct {
 	pauses   *pauses.Cache
 }
 
+// Subscribed tells the forwarder to cancel a delivery's context when [deliveries.deliver] returns, and to leave
+// setting the message's context to that function.
+func (pausable) Subscribed() {}
+
 // Claim leases due messages. During a pause, it waits for the resume and returns no messages,
 // because the caller measures their leases from the start of the call.
 func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {

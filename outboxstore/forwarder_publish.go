@@ -28,9 +28,16 @@ const (
 // outgoing builds the message to pass to the publisher. It returns a new copy on each call, because
 // publishers may modify the message. The message's context carries the envelope for [FromMessage].
 func outgoing(ctx context.Context, e Envelope) *message.Message {
+	m := messageOf(e)
+	m.SetContext(ctx)
+	delivery.SetRowOptions(m, e.options(false))
+	return m
+}
+
+// messageOf is like outgoing, but sets no context.
+func messageOf(e Envelope) *message.Message {
 	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
 	m.Metadata = maps.Clone(e.Message.Metadata)
-	m.SetContext(ctx)
 	add := func(key, text string) {
 		if _, own := m.Metadata[key]; text != "" && !own {
 			m.Metadata[key] = text
@@ -41,25 +48,42 @@ func outgoing(ctx context.Context, e Envelope) *message.Message {
 	if !e.OccurredAt.IsZero() {
 		add(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
 	}
-	delivery.SetRowOptions(m, e.options(false))
 	return m
 }
+
+// subscribedQueue is the source of an inboxstore.Subscriber. Its Deliver function sets the message's context, and
+// waits for the handler.
+type subscribedQueue interface{ Subscribed() }
 
 // publish passes one row to the publisher. The message's context is canceled if the call exceeds
 // PublishTimeout, or if ctx is canceled during the call, which happens when the graceful shutdown
 // times out.
 //
 // The context is not canceled when the publisher returns, because an in-process broker may pass it
-// to a handler.
+// to a handler. The exception is a [subscribedQueue].
 func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
-	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	_, subscribed := f.source.(subscribedQueue)
+	var own context.Context
+	var cancel context.CancelFunc
+	if subscribed {
+		own, cancel = context.WithCancel(ctx)
+		defer cancel()
+	} else {
+		own, cancel = context.WithCancel(context.WithoutCancel(ctx))
+		defer context.AfterFunc(ctx, cancel)()
+	}
 	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
-	defer context.AfterFunc(ctx, cancel)()
 	own, end := f.span(own, c)
 	outcome := outcomePanic // overwritten if the publisher returns
 	defer func() { end(outcome, err) }()
-	err = f.applyClassify(ctx, c, f.deliver(own, outgoing(own, c.Envelope), c))
+	var msg *message.Message
+	if subscribed {
+		msg = messageOf(c.Envelope)
+	} else {
+		msg = outgoing(own, c.Envelope)
+	}
+	err = f.applyClassify(ctx, c, f.deliver(own, msg, c))
 	outcome = "published"
 	if err != nil {
 		outcome = "failed"

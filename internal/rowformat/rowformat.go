@@ -235,12 +235,14 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 // returns how the message entered the inbox. On entry, msg holds the row's message ID, payload and
 // metadata, and queue is the row's consumer column. Decode modifies msg in place.
 func Decode(queue string, msg *message.Message) Origin {
-	var h header
 	encoded, found := msg.Metadata[headerKey]
-	if !found || json.Unmarshal([]byte(encoded), &h) != nil {
+	if !found {
 		return Origin{Broker: IsRetryQueue(queue)}
 	}
+	var h header // escapes to the heap
 	switch {
+	case json.Unmarshal([]byte(encoded), &h) != nil:
+		return Origin{Broker: IsRetryQueue(queue)}
 	case h.Row == "" && IsRetryQueue(queue):
 		h.Broker = !h.Accepted
 	case h.Row != rowName(queue, msg.UUID):
