@@ -197,7 +197,7 @@ func (c *consumer) copyOf(ctx context.Context, k *keyed) (*message.Message, *rec
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
 	r := new(receipt)
-	msg.SetContext(r.attach(ctx, delivery.Receipt{Unreadable: k.unread, Rescue: c.mustStore(k), Keyed: true, OrderingKey: k.key}))
+	msg.SetContext(r.attach(ctx, delivery.Receipt{Unreadable: k.unread, Rescue: c.mustStore(k), Keyed: true, OrderingKey: k.key, Payload: k.template.Payload}))
 	return msg, r
 }
 
