@@ -54,6 +54,7 @@ var (
 	// Two packages cannot use it because of data races in dependencies: tests/e2e/health when watermill-amqp
 	// reconnects, and tests/e2e/brokers when watermill-nats closes a subscription during a delivery.
 	noRace = []string{
+		"tests/e2e/allocations", // the race detector changes the counts and the size of stack frames
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
 		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/incident", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
 		"tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/ci/gotest",
