@@ -23,6 +23,8 @@ type Gate struct {
 
 	sites sync.Map // see FirstAt
 	stats func() Stats
+	size  func() int // returns stats().Size
+	fixed bool       // see ForFixed
 
 	mu     sync.Mutex
 	open   map[*Request]struct{} // admitted and not yet released
@@ -32,14 +34,18 @@ type Gate struct {
 	watch  watch
 }
 
-func newGate(stats func() Stats) *Gate {
-	g := &Gate{open: map[*Request]struct{}{}, shares: shares{held: map[string]int{}, queues: map[string]*list.List{}}}
+func newGate(fixed bool, stats func() Stats) *Gate {
+	g := &Gate{fixed: fixed, open: map[*Request]struct{}{}, shares: shares{held: map[string]int{}, queues: map[string]*list.List{}}}
 	g.stats = func() Stats {
 		s := stats()
 		if lost := int(g.Lost.Load()); lost < s.Size {
 			s.Size, s.InUse = s.Size-lost, s.InUse-lost
 		}
 		return s
+	}
+	g.size = func() int { return g.stats().Size }
+	if fixed {
+		g.size = sync.OnceValue(g.size)
 	}
 	return g
 }
@@ -56,7 +62,7 @@ func (g *Gate) Acquire(r *Request) error {
 	if r.gate == nil { // on a retry, other goroutines may be reading the field
 		r.gate = g
 	}
-	size := g.stats().Size
+	size := g.size()
 	g.mu.Lock()
 	g.shares.note(r)
 	if r.Spare < 0 || g.shares.waiting == 0 && g.shares.hasRoom(r, size) {
@@ -106,7 +112,10 @@ func (r *Request) Began() {
 		return
 	}
 	g := r.gate
-	now, waits := time.Now(), g.stats().Waits
+	now, waits := time.Now(), int64(unread)
+	if !g.fixed {
+		waits = g.stats().Waits
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r.began, r.waits, g.watch.progress = now, waits, now
@@ -155,7 +164,7 @@ func (g *Gate) dispatch() {
 	if g.shares.waiting == 0 {
 		return
 	}
-	size := g.stats().Size // it can change at any time
+	size := g.size() // it can change at any time
 	for r := g.shares.next(size); r != nil; r = g.shares.next(size) {
 		g.wake(r)
 	}

@@ -246,3 +246,31 @@ func BenchmarkUncontended(b *testing.B) {
 		r.Release()
 	}
 }
+
+func TestFixedPoolIsReadOnlyByTheStallCheck(t *testing.T) {
+	for _, waits := range []int64{0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPool(2)
+			p.inUse.Store(2)
+			p.waits.Store(7)
+			var reads atomic.Int32
+			g := ForFixed(p, func(p *fakePool) Stats {
+				reads.Add(1)
+				return Stats{Size: int(p.size.Load()), InUse: int(p.inUse.Load()), Waits: p.waits.Load()}
+			})
+			r := &Request{Context: t.Context(), Reporter: p}
+			defer r.Release()
+			for range 3 {
+				r.Release()
+				require.NoError(t, g.Acquire(r))
+				r.Began()
+			}
+			require.Equal(t, 1, r.Limit())
+			require.EqualValues(t, 1, reads.Load())
+
+			require.Empty(t, p.after(checkEvery))
+			p.waits.Add(waits)
+			require.Len(t, p.after(exhaustedAfter), int(waits), "only a wait during the transaction shows exhaustion")
+		})
+	}
+}

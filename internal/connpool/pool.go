@@ -37,12 +37,19 @@ var gates sync.Map
 
 // For returns the gate of pool, or nil if pool is nil. All callers get the same gate for the same
 // pool. stats must not need a connection or keep a reference to pool.
-func For[P any](pool *P, stats func(*P) Stats) *Gate {
+func For[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, false) }
+
+// ForFixed is like [For], for a pool whose size never changes and whose statistics are costly. The gate
+// reads the size once. It reads the rest only when it checks for a stall, so it overlooks an increase of
+// [Stats.Waits] in the first second of a transaction.
+func ForFixed[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, true) }
+
+func gateFor[P any](pool *P, stats func(*P) Stats, fixed bool) *Gate {
 	if pool == nil {
 		return nil
 	}
 	key := weak.Make(pool)
-	gate, loaded := gates.LoadOrStore(key, newGate(func() Stats {
+	gate, loaded := gates.LoadOrStore(key, newGate(fixed, func() Stats {
 		if pool := key.Value(); pool != nil {
 			return stats(pool)
 		}
@@ -55,4 +62,4 @@ func For[P any](pool *P, stats func(*P) Stats) *Gate {
 }
 
 // Unknown returns a new gate for a pool without statistics. It reports stalls but sets no limit.
-func Unknown() *Gate { return newGate(func() Stats { return Stats{} }) }
+func Unknown() *Gate { return newGate(false, func() Stats { return Stats{} }) }

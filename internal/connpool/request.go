@@ -35,7 +35,7 @@ type Request struct {
 	queued, nested *list.Element
 	arrival        int64     // orders the waiting requests
 	began          time.Time // zero until the transaction has a connection
-	waits          int64     // Stats.Waits at that time
+	waits          int64     // Stats.Waits at that time, or unread
 }
 
 // Reporter logs the problems of a handler transaction.
@@ -82,7 +82,7 @@ func requestIn(ctx context.Context) *Request {
 // HoldsOnlyConnection reports whether ctx belongs to a request on a pool of one connection.
 func HoldsOnlyConnection(ctx context.Context) bool {
 	r := requestIn(ctx)
-	return r != nil && r.gate != nil && r.gate.stats().Size == 1
+	return r != nil && r.gate != nil && r.gate.size() == 1
 }
 
 // Limit returns how many transactions like r can be open on the pool. It returns 0 if there is no
@@ -91,7 +91,7 @@ func (r *Request) Limit() int {
 	if r.gate == nil {
 		return 0
 	}
-	return r.limit(r.gate.stats().Size)
+	return r.limit(r.gate.size())
 }
 
 // limit returns the number of slots in a pool of the given size, or 0 if there is no limit.

@@ -13,6 +13,8 @@ const (
 	stalledAfter = 30 * time.Second
 	// reportEvery is the minimum time between two reports of the same severity for one pool.
 	reportEvery = 5 * time.Minute
+	// unread stands for a value of Stats.Waits that the next check reads; see ForFixed.
+	unread = -1
 )
 
 // Stall describes a period in which handler transactions were open, and none began or ended.
@@ -76,6 +78,11 @@ func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 		w.full = time.Time{}
 	} else if w.full.IsZero() {
 		w.full = now
+	}
+	for r := range g.open {
+		if r.waits == unread {
+			r.waits = s.Pool.Waits
+		}
 	}
 	if s.Duration < exhaustedAfter {
 		return s, nil

@@ -8,7 +8,7 @@ import (
 
 // Gate implements [connpool.Gated].
 func (b beginner) Gate() *connpool.Gate {
-	return connpool.For(b.pool, func(pool *pgxpool.Pool) connpool.Stats {
+	return connpool.ForFixed(b.pool, func(pool *pgxpool.Pool) connpool.Stats {
 		stat := pool.Stat()
 		// EmptyAcquireCount is left out, because it also counts every new connection.
 		return connpool.Stats{Size: int(stat.MaxConns()), InUse: int(stat.AcquiredConns()), Waits: stat.CanceledAcquireCount()}
