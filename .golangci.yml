@@ -295,6 +295,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/uow$
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/identity
+            - github.com/watermill-inbox/watermill-inbox/internal/sqlrows
             - github.com/watermill-inbox/watermill-inbox/internal/txmark
             - github.com/jackc/pgx/v5
             - github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql

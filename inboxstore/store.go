@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -36,6 +37,8 @@ type Store struct {
 	transitions transitions
 	planner     *queryplan.Planner
 	lockWait    time.Duration
+	lockWaitArg any                    // lockWait as the argument of a statement
+	searchPath  atomic.Pointer[string] // the latest that begin has read, or nil
 	maxPayload  int
 	configErr   error
 	stored      queues
@@ -81,6 +84,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	for _, opt := range opts {
 		opt(s)
 	}
+	s.lockWaitArg = lockTimeout(s.lockWait)
 	if s.configErr = work.Validate(); s.configErr != nil {
 		return s
 	}

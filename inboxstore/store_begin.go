@@ -89,12 +89,27 @@ func handled(state string) bool { return state == stateProcessed || state == sta
 // conflicting row. If the insert cannot see that row, begin runs a second query. At Read Committed,
 // that query sees rows that were committed while the insert was waiting.
 func (s *Store) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
-	var found, path *string
-	if _, err = s.row(ctx, s.variant(key, "begin", "begin_keyless"), s.beginArgs(key), &found, &path); err == nil {
-		err = s.keepTables(ctx, deref(path))
+	// The driver's interfaces move all of these to the heap, so they share one allocation.
+	call := &struct {
+		args        [5]any
+		dest        [2]any
+		found, path sqlrows.Text
+	}{args: [5]any(s.beginArgs(key))}
+	lastPath := deref(s.searchPath.Load())
+	call.found.String, call.path.String, call.dest = stateFresh, lastPath, [2]any{&call.found, &call.path}
+	read, err := s.row(ctx, s.variant(key, "begin", "begin_keyless"), call.args[:], call.dest[:]...)
+	if read && err == nil {
+		if call.path.String != lastPath {
+			path := call.path.String
+			s.searchPath.Store(&path)
+		}
+		err = s.keepTables(ctx, call.path.String)
 	}
-	if err != nil || found != nil {
-		return deref(found), key.MessageID, err
+	switch {
+	case err != nil:
+		return "", key.MessageID, err
+	case call.found.Valid:
+		return call.found.String, key.MessageID, nil
 	}
 	return s.find(ctx, key)
 }
@@ -120,7 +135,7 @@ func (s *Store) keepTables(ctx context.Context, path string) error {
 // beginArgs returns the arguments of the begin, expire and lease_left statements. Custom dialects
 // depend on this exact list; see dialect/statements.go.
 func (s *Store) beginArgs(key inbox.Key) []any {
-	return []any{lockTimeout(s.lockWait), key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
+	return []any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }
 
 func (s *Store) find(ctx context.Context, key inbox.Key) (state, first string, err error) {

@@ -133,36 +133,66 @@ var (
 	batchEnded   = endedLines{logBatchCommitted, logBatchCommittedAndFailed}
 )
 
-func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
-	ctx, key := msg.Context(), keyOf(msg, i.cfg)
-	if unsent(msg, key) {
+func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
+	h, err := i.begin(msg)
+	if h == nil {
+		return nil, err
+	}
+	defer h.countFailure()
+	produced, h.err = next(msg)
+	if err := h.complete(msg); err != nil {
+		return nil, err
+	}
+	return produced, nil
+}
+
+// begin inserts the inbox row of msg. It returns nil if the handler must not run.
+func (i *inboxMiddleware) begin(msg *message.Message) (*handling, error) {
+	h, err := i.newHandling(msg)
+	if err != nil {
+		return nil, err
+	}
+	asking, firsts := inbox.WithFirsts(h.ctx)
+	outcome, err := i.store.TryBegin(asking, h.key)
+	h.began = i.metrics.Stage.Since(h.ctx, h.began, h.key.Consumer)
+	if err != nil || outcome == inbox.Duplicate || outcome == inbox.InFlight {
+		return nil, h.reject(msg, outcome, firsts, err)
+	}
+	msg.SetContext(withTenant(h.ctx, h.key))
+	// A missing transaction is not an error, because inboxstore.Disabled needs none.
+	_ = uow.Confirm(h.ctx, h.confirm)
+	h.joined = errors.Is(uow.AfterCommit(h.ctx, h.committed), uow.ErrJoined)
+	return h, nil
+}
+
+func (i *inboxMiddleware) newHandling(msg *message.Message) (*handling, error) {
+	h := &handling{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), err: errUnfinished}
+	if unsent(msg, h.key) {
 		return nil, inbox.ErrPhantom
 	}
-	if err := key.Validate(); err != nil {
+	if err := h.key.Validate(); err != nil {
 		return nil, unusableKey{err}
 	}
-	began := i.metrics.Now(ctx)
-	asking, firsts := inbox.WithFirsts(ctx)
-	outcome, err := i.store.TryBegin(asking, key)
-	began = i.metrics.Stage.Since(ctx, began, key.Consumer)
+	h.began = i.metrics.Now(h.ctx)
+	return h, nil
+}
+
+// reject returns the result of a delivery whose inbox row was not inserted.
+func (h *handling) reject(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts, err error) error {
 	switch {
 	case errors.Is(err, uow.ErrNoTransaction):
-		return nil, err // the middlewares are in the wrong order
+		return err // the middlewares are in the wrong order
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	case outcome == inbox.Duplicate:
-		skip(msg, i.metrics, key, firsts, i.cfg.Logger)
-		return nil, nil
-	case outcome == inbox.InFlight:
-		i.metrics.InFlight.Add(ctx, 1, key.Consumer)
-		if key.Claim != nil { // the lease is lost, so a nack causes no redelivery and needs no delay
-			return nil, inFlightError{inbox.ErrInFlight, 0}
-		}
-		return nil, inFlightError{inbox.ErrInFlight, i.patience()}
+		skip(msg, h.metrics, h.key, firsts, h.cfg.Logger)
+		return nil
 	}
-	msg.SetContext(withTenant(ctx, key))
-	h := &handling{inboxMiddleware: i, ctx: ctx, key: key, began: began, err: errUnfinished}
-	return h.run(msg, next)
+	h.metrics.InFlight.Add(h.ctx, 1, h.key.Consumer)
+	if h.key.Claim != nil { // the lease is lost, so a nack causes no redelivery and needs no delay
+		return inFlightError{inbox.ErrInFlight, 0}
+	}
+	return inFlightError{inbox.ErrInFlight, h.patience()}
 }
 
 // inFlightError marks an [inbox.ErrInFlight] that the inbox returned for this delivery, to
@@ -184,42 +214,41 @@ func (i *inboxMiddleware) patience() time.Duration {
 	return 0
 }
 
-// handling is one run of the handler, after its inbox row has been inserted.
+// handling is one run of the handler, including the insert of its inbox row.
 type handling struct {
 	*inboxMiddleware
-	ctx   context.Context
-	key   inbox.Key
-	began time.Time // start of the current phase, if durations are measured
-	err   error     // the handler's result
+	ctx    context.Context
+	key    inbox.Key
+	began  time.Time // start of the current phase, if durations are measured
+	joined bool      // the transaction is joined
+	err    error     // the handler's result
 }
 
 // errUnfinished is the result of a handler that panicked or called runtime.Goexit.
 var errUnfinished = errors.New("the handler panicked")
 
-func (h *handling) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	// A missing transaction is not an error, because inboxstore.Disabled needs none.
-	_ = uow.Confirm(h.ctx, func(ctx context.Context) (bool, error) { return h.ended(ctx, h.err, h.key) })
-	joined := errors.Is(uow.AfterCommit(h.ctx, h.committed), uow.ErrJoined)
-	defer func() {
-		if h.err != nil && !isPaused(h.err) {
-			h.metrics.Failed.Add(h.ctx, 1, h.key.Consumer)
-		}
-	}()
-	produced, h.err = next(msg)
+func (h *handling) countFailure() {
+	if h.err != nil && !isPaused(h.err) {
+		h.metrics.Failed.Add(h.ctx, 1, h.key.Consumer)
+	}
+}
+
+// complete runs the steps between the handler's return and the commit.
+func (h *handling) complete(msg *message.Message) error {
 	h.began = h.metrics.Handler.Since(h.ctx, h.began, h.key.Consumer) // the commit phase starts here
 	if h.err != nil {
-		return nil, h.err
+		return h.err
 	}
 	if err := beforeCommit(h.ctx, h.key); err != nil {
-		return nil, err
+		return err
 	}
 	if err := h.store.Complete(h.ctx, h.key); err != nil {
-		return nil, fmt.Errorf("inbox: complete: %w", err)
+		return fmt.Errorf("inbox: complete: %w", err)
 	}
-	if joined {
+	if h.joined {
 		h.countJoined(msg)
 	}
-	return produced, nil
+	return nil
 }
 
 // beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
@@ -244,6 +273,8 @@ func (h *handling) countJoined(msg *message.Message) {
 	}
 	count()
 }
+
+func (h *handling) confirm(ctx context.Context) (bool, error) { return h.ended(ctx, h.err, h.key) }
 
 func (h *handling) committed() {
 	if h.err == nil { // otherwise the handler committed and then failed

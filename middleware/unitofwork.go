@@ -135,7 +135,6 @@ func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*mess
 
 // handle runs next in a transaction. m is nil unless the message has waited in a [queue].
 func (u *unitOfWork) handle(msg *message.Message, m *member, next message.HandlerFunc) ([]*message.Message, error) {
-	var delays *backoff.ExponentialBackOff // allocated only during an outage
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
 		with, ok := u.cfg.Joiner(ctx)
@@ -146,99 +145,141 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 			next = providing(with.Provide, next)
 		}
 	}
-	asDelivered, succeeded := delivery.Capture(msg), false
+	r := &txRunner{unitOfWork: u, ctx: ctx, msg: msg, member: m, next: next}
+	r.asDelivered = delivery.Capture(msg)
+	succeeded := false
 	defer func() {
 		if !succeeded {
-			asDelivered.Restore(msg) // retries and dead-lettering need the original message
+			r.asDelivered.Restore(msg) // retries and dead-lettering need the original message
 		}
 	}()
-	for lost := 0; ; {
-		began, taken := time.Now(), inFlightError{}
-		produced, ran, err := u.once(ctx, msg, m, asDelivered, next)
-		ended := ctx.Err() != nil // read once, so that the cases below agree
-		switch {
-		case err == nil:
-			succeeded = true
-			return produced, nil
-		case ended && !ran:
-			return nil, u.cfg.expired(u.work, msg, "before the transaction began", err)
-		case inbox.Transient(err) && errors.As(err, &taken):
-			// Delay the nack, or the broker would redeliver the message in a tight loop.
-			timeutil.Sleep(ctx, taken.hold-time.Since(began), u.cfg.Closing)
+	for {
+		err := r.once()
+		if succeeded = err == nil; succeeded {
+			return r.produced, nil
+		}
+		if err := r.awaitRetry(err); err != nil {
 			return nil, err
-		case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
-			return nil, err
-		}
-		unavailable, reachable := u.unavailable(ctx, err)
-		if !unavailable {
-			return nil, err
-		}
-		if ran && reachable && !dialect.DiskFailure(err) {
-			if lost++; lost >= lostConnections {
-				return nil, fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods and for writes that the database does not permit: %w", lost, err)
-			}
-		}
-		if delays == nil {
-			delays = backoff.NewExponentialBackOff()
-			delays.InitialInterval, delays.MaxInterval, delays.Multiplier = u.cfg.WaitInitial, u.cfg.WaitMax, 2
-		}
-		asDelivered.Restore(msg)
-		if !u.wait(ctx, msg, delays.NextBackOff(), err) {
-			return nil, fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
 		}
 	}
 }
 
-// once handles the message in a transaction, retrying after conflicts, and reports whether the
-// handler ran. It ignores any transaction that ctx already carries, because an in-process broker
-// can pass on the publisher's context together with the publisher's transaction.
-func (u *unitOfWork) once(ctx context.Context, msg *message.Message, m *member, asDelivered delivery.Snapshot, next message.HandlerFunc) (produced []*message.Message, ran bool, err error) {
-	defer msg.SetContext(ctx)
-	tries, queued := 0, time.Now()
-	if m != nil {
-		queued = m.queued
-	}
-	try := func(ctx context.Context) error {
-		if deadline, bounded := deadlineOf(ctx, msg); bounded && u.runsHandler && tries == 0 {
-			if u.deadlines.tooLate(msg.UUID, queued, deadline) {
-				return errTooLate
-			}
-			defer u.deadlines.record(msg.UUID, queued, time.Now(), deadline)
-		}
-		if tries++; tries > 1 {
-			asDelivered.Restore(msg)
-		}
-		if tries == 2 {
-			logTransactionConflict.LogRepeating(u.cfg.Logger, nil, u.fields(msg))
-		}
-		msg.SetContext(ctx)
-		produced, err = next(msg)
-		return unlessNacked(msg, err)
-	}
+// txRunner is the state of one call of [unitOfWork.handle]. Failures are handled in separate methods, so
+// that the frames below the handler stay small.
+type txRunner struct {
+	*unitOfWork
+	ctx         context.Context
+	msg         *message.Message
+	member      *member
+	next        message.HandlerFunc
+	asDelivered delivery.Snapshot
+
+	// These fields describe the latest call of once.
+	began    time.Time
+	tries    int
+	produced []*message.Message
+
+	lost   int                         // see lostConnections
+	delays *backoff.ExponentialBackOff // allocated only during an outage
+}
+
+// once handles the message in a transaction, retrying after conflicts. It ignores any transaction that
+// r.ctx already carries, because an in-process broker can pass on the publisher's context together with
+// the publisher's transaction.
+func (r *txRunner) once() error {
+	defer r.msg.SetContext(r.ctx)
+	r.began, r.tries = time.Now(), 0
 	var begin context.Context
-	options := []uow.Option{uow.Retry(u.cfg.Retries)}
-	if u.runsHandler {
-		begin, options = u.cfg.request(ctx, u.cfg.Consumer(msg)), u.cfg.options(options...)
+	if r.runsHandler {
+		begin = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg))
 	} else {
-		begin = txmark.Separate(ctx)
+		begin = txmark.Separate(r.ctx)
 	}
-	err = u.work.Do(begin, try, options...)
-	for waits := 0; waits < min(lockWaits, u.cfg.Retries) && u.isLockTimeout(err); waits++ {
-		err = u.work.Do(begin, try, options...)
+	options := []uow.Option{uow.Retry(r.cfg.Retries), uow.At(r.cfg.Isolation)}
+	if !r.runsHandler || r.cfg.Isolation == sql.LevelDefault {
+		options = options[:1]
 	}
-	if tries == 0 && errors.Is(err, errTooLate) {
-		if m != nil && m.yield != nil {
-			m.yield() // or the messages behind it would time out too
+	for waits := 0; ; waits++ {
+		err := r.work.Do(begin, r.try, options...)
+		if waits >= min(lockWaits, r.cfg.Retries) || !r.isLockTimeout(err) {
+			return err
 		}
-		// Let the message time out like any other in the queue. The wait has its own limit, because a
-		// middleware may have detached ctx from HandleTimeout.
-		deadline, _ := deadlineOf(ctx, msg)
-		timeutil.Sleep(ctx, time.Until(deadline)+time.Second, u.cfg.Closing)
 	}
-	if err != nil {
-		return nil, tries > 0 && !storeFailed(err), err
+}
+
+// try runs the handler in the transaction of ctx.
+func (r *txRunner) try(ctx context.Context) (err error) {
+	if deadline, bounded := deadlineOf(ctx, r.msg); bounded && r.runsHandler && r.tries == 0 {
+		queued := r.began
+		if r.member != nil {
+			queued = r.member.queued
+		}
+		if r.deadlines.tooLate(r.msg.UUID, queued, deadline) {
+			return errTooLate
+		}
+		defer r.deadlines.record(r.msg.UUID, queued, time.Now(), deadline)
 	}
-	return produced, true, nil
+	if r.tries++; r.tries > 1 {
+		r.prepareRerun()
+	}
+	r.msg.SetContext(ctx)
+	r.produced, err = r.next(r.msg)
+	return unlessNacked(r.msg, err)
+}
+
+func (r *txRunner) prepareRerun() {
+	r.asDelivered.Restore(r.msg)
+	if r.tries == 2 {
+		logTransactionConflict.LogRepeating(r.cfg.Logger, nil, r.fields(r.msg))
+	}
+}
+
+// awaitRetry handles err, the failure of once. If the database was unavailable, it waits for the backoff
+// and returns nil. Otherwise it returns the delivery's error.
+func (r *txRunner) awaitRetry(err error) error {
+	ctx, msg, ran := r.ctx, r.msg, r.tries > 0 && !storeFailed(err)
+	if r.tries == 0 && errors.Is(err, errTooLate) {
+		r.awaitTimeout()
+	}
+	var taken inFlightError
+	switch ended := ctx.Err() != nil; { // read once, so that the cases agree
+	case ended && !ran:
+		return r.cfg.expired(r.work, msg, "before the transaction began", err)
+	case inbox.Transient(err) && errors.As(err, &taken):
+		// Delay the nack, or the broker would redeliver the message in a tight loop.
+		timeutil.Sleep(ctx, taken.hold-time.Since(r.began), r.cfg.Closing)
+		return err
+	case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
+		return err
+	}
+	unavailable, reachable := r.unavailable(ctx, err)
+	if !unavailable {
+		return err
+	}
+	if ran && reachable && !dialect.DiskFailure(err) {
+		if r.lost++; r.lost >= lostConnections {
+			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods and for writes that the database does not permit: %w", r.lost, err)
+		}
+	}
+	if r.delays == nil {
+		r.delays = backoff.NewExponentialBackOff()
+		r.delays.InitialInterval, r.delays.MaxInterval, r.delays.Multiplier = r.cfg.WaitInitial, r.cfg.WaitMax, 2
+	}
+	r.asDelivered.Restore(msg)
+	if !r.wait(ctx, msg, r.delays.NextBackOff(), err) {
+		return fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
+	}
+	return nil
+}
+
+// awaitTimeout lets a message that is too late time out like any other in the queue.
+func (r *txRunner) awaitTimeout() {
+	if r.member != nil && r.member.yield != nil {
+		r.member.yield() // or the messages behind it would time out too
+	}
+	// The wait has its own limit, because a middleware may have detached r.ctx from HandleTimeout.
+	deadline, _ := deadlineOf(r.ctx, r.msg)
+	timeutil.Sleep(r.ctx, time.Until(deadline)+time.Second, r.cfg.Closing)
 }
 
 // storeFailed reports whether the library could not read or write the inbox for this delivery.

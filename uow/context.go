@@ -20,7 +20,8 @@ import (
 type tx struct {
 	work   *UnitOfWork
 	conn   Conn
-	stores Conn // conn with schema-qualified table names, or nil; see KeepTables
+	stores Conn    // conn with schema-qualified table names, or nil; see KeepTables
+	pinned located // backs the first value of stores
 	joined bool
 	slot   *connpool.Request // nil unless this is a handler transaction
 	// request is like slot, but is also set if the transaction is joined or lent.
@@ -37,10 +38,27 @@ type tx struct {
 	done      atomic.Bool                     // ended; contexts that outlive it can no longer use it
 
 	mu      sync.Mutex
-	hooks   []func(committed bool)
+	hooks   []hook
+	oneHook [1]hook // backs hooks, because most transactions have one
 	confirm func(context.Context) (bool, error)
 	broken  error // BEGIN or a rollback to a savepoint failed; must not commit
 	half    error // a multi-step statement failed midway; must not commit until a savepoint undoes it
+}
+
+// hook is a callback of [AfterCommit] or [UnitOfWork.AfterEnd].
+type hook interface{ Ended(committed bool) }
+
+type (
+	endHook    func(committed bool)
+	commitHook func()
+)
+
+func (h endHook) Ended(committed bool) { h(committed) }
+
+func (h commitHook) Ended(committed bool) {
+	if committed {
+		h()
+	}
 }
 
 type contextKey = txmark.Carried
@@ -74,13 +92,26 @@ func carriedBy(ctx context.Context) *carried {
 	return c
 }
 
+// carrier is a context that carries transactions.
+type carrier struct {
+	context.Context
+	carried carried
+}
+
+func (c *carrier) Value(key any) any {
+	if _, ok := key.(contextKey); ok {
+		return &c.carried
+	}
+	return c.Context.Value(key)
+}
+
 // carry returns ctx with t as the innermost transaction.
 func carry(ctx context.Context, t *tx) context.Context {
 	outer := carriedBy(ctx)
 	if outer != nil && outer.tx == t {
 		return ctx
 	}
-	return context.WithValue(ctx, contextKey{}, &carried{tx: t, outer: outer, savepoint: outer.savepointOf(t)})
+	return &carrier{ctx, carried{tx: t, outer: outer, savepoint: outer.savepointOf(t)}}
 }
 
 func innermost(ctx context.Context) *tx {
@@ -207,11 +238,7 @@ func Tx[T any](ctx context.Context) (T, error) {
 // AfterCommit returns [ErrJoined] in a joined transaction, and [ErrNoTransaction] if ctx carries no
 // transaction.
 func AfterCommit(ctx context.Context, fn func()) error {
-	return innermost(ctx).afterEnd(ctx, func(committed bool) {
-		if committed {
-			fn()
-		}
-	})
+	return innermost(ctx).afterEnd(ctx, commitHook(fn))
 }
 
 // AfterEnd registers fn to run once, with true after a commit or with false after a rollback. If
@@ -220,10 +247,10 @@ func AfterCommit(ctx context.Context, fn func()) error {
 // AfterEnd is intended for stores. It uses the transaction of this unit of work, whereas
 // [AfterCommit] uses the innermost transaction. It returns the same errors as AfterCommit.
 func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) error {
-	return w.find(ctx).afterEnd(ctx, fn)
+	return w.find(ctx).afterEnd(ctx, endHook(fn))
 }
 
-func (t *tx) afterEnd(ctx context.Context, fn func(committed bool)) error {
+func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	switch {
 	case t == nil:
 		return ErrNoTransaction
@@ -233,17 +260,20 @@ func (t *tx) afterEnd(ctx context.Context, fn func(committed bool)) error {
 		return errKept
 	}
 	if t.session() == nil {
-		t.addHook(fn)
-	} else { // the rollback of another goroutine's savepoint must not drop fn
-		t.scope(ctx).Await(func() { t.addHook(fn) })
+		t.addHook(h)
+	} else { // the rollback of another goroutine's savepoint must not drop h
+		t.scope(ctx).Await(func() { t.addHook(h) })
 	}
 	return nil
 }
 
-func (t *tx) addHook(fn func(committed bool)) {
+func (t *tx) addHook(h hook) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.hooks = append(t.hooks, fn)
+	if t.hooks == nil {
+		t.hooks = t.oneHook[:0]
+	}
+	t.hooks = append(t.hooks, h)
 }
 
 // Confirm registers fn to report whether the transaction committed, in case code inside the unit of
@@ -275,7 +305,7 @@ func (t *tx) finish(committed bool) {
 // calls them in reverse order. If a callback panics, the others still run.
 func (t *tx) end(mark int, committed bool) { call(t.takeHooks(mark), committed) }
 
-func (t *tx) takeHooks(mark int) []func(bool) {
+func (t *tx) takeHooks(mark int) []hook {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	mark = min(mark, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did
@@ -284,10 +314,10 @@ func (t *tx) takeHooks(mark int) []func(bool) {
 	return due
 }
 
-func call(hooks []func(bool), committed bool) {
+func call(hooks []hook, committed bool) {
 	if last := len(hooks) - 1; last >= 0 {
 		defer call(hooks[:last], committed)
-		hooks[last](committed)
+		hooks[last].Ended(committed)
 	}
 }
 

@@ -9,7 +9,8 @@ import (
 // begin starts the transaction. If the driver can send BEGIN with the first statement, begin only
 // acquires a connection. Either way, a failure to get a connection is reported here, before Do
 // calls its function.
-func (t *tx) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
+func (t *ownTx) begin(ctx context.Context) (Conn, error) {
+	opts := sql.TxOptions{Isolation: t.level, ReadOnly: t.options.readOnly}
 	p, ok := t.work.beginner.(Pipeliner)
 	if !ok {
 		return t.work.beginner.Begin(ctx, opts)
@@ -18,7 +19,8 @@ func (t *tx) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &deferredConn{tx: t, ctx: ctx, reserved: reserved}, nil
+	t.deferred = deferredConn{tx: &t.tx, ctx: ctx, reserved: reserved}
+	return &t.deferred, nil
 }
 
 // deferredConn is a transaction that sends BEGIN on first use. If that use is Query, as for the

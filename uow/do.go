@@ -2,7 +2,6 @@ package uow
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -33,26 +32,39 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 	if err := w.Validate(); err != nil {
 		return err
 	}
+	if t := w.find(ctx); t != nil {
+		return t.nest(ctx, fn, opts)
+	}
+	lostAt := w.lostContext(ctx)
+	for try := 0; ; try++ {
+		t := w.newTx(opts, lostAt)
+		err := t.run(ctx, fn)
+		if err == nil {
+			return nil
+		}
+		if !t.options.readOnly {
+			w.renewIfReadOnly(ctx, err)
+		}
+		if try >= t.options.retries || w.Class(err) != dialect.Retryable || !backOff(ctx, try) {
+			return because(ctx, err)
+		}
+	}
+}
+
+// nest runs a nested Do.
+func (t *tx) nest(ctx context.Context, fn func(context.Context) error, opts []Option) error {
 	var o options
 	for _, opt := range opts {
 		opt(&o)
 	}
-	if t := w.find(ctx); t != nil {
-		return because(ctx, t.savepoint(ctx, func(ctx context.Context) error {
-			if o.isolation != nil {
-				if err := t.checkIsolation(ctx, *o.isolation); err != nil {
-					return err
-				}
+	return because(ctx, t.savepoint(ctx, func(ctx context.Context) error {
+		if o.isolated {
+			if err := t.checkIsolation(ctx, o.isolation); err != nil {
+				return err
 			}
-			return fn(ctx)
-		}))
-	}
-	o.lostAt = w.lostContext(ctx)
-	err := w.try(ctx, fn, o)
-	for try := 0; try < o.retries && w.Class(err) == dialect.Retryable && backOff(ctx, try); try++ {
-		err = w.try(ctx, fn, o)
-	}
-	return because(ctx, err)
+		}
+		return fn(ctx)
+	}))
 }
 
 // because adds ctx.Err() to a non-nil err if ctx is canceled. Some drivers report a canceled
@@ -95,7 +107,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	}
 	t := &tx{work: w, conn: conn, joined: true, delivered: delivered}
 	if at := w.tables.rejoin(conn.Native()); delivered && at != nil {
-		t.stores = located{conn, at, w.tables}
+		t.stores = &located{conn, at, w.tables}
 	}
 	defer t.done.Store(true)
 	if w.hasAmbient() {
@@ -125,17 +137,52 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	return because(ctx, err)
 }
 
-// once runs fn in one new transaction. It rolls back in a deferred call instead of recovering, so a
-// panic keeps its original stack trace.
-func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o options) (err error) {
+// ownTx is a transaction that Do begins. It holds the values that live as long as the transaction, so
+// that they need only one allocation.
+type ownTx struct {
+	tx
+	options  options
+	deferred deferredConn // used if the driver is a [Pipeliner]
+	inside   carrier      // the context of Do's function
+	late     overtime     // the context of the commit
+}
+
+func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
+	t := new(ownTx)
+	t.options.isolation = w.isolation
+	for _, opt := range opts {
+		opt(&t.options)
+	}
+	t.work, t.level, t.lostAt = w, t.options.isolation, lostAt
+	return t
+}
+
+// run calls fn in the transaction. It rolls back in a deferred call instead of recovering, so a panic
+// keeps its original stack trace.
+func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
+	open := false
+	defer func() {
+		defer t.slot.Release() // in case the transaction does not reach finish
+		if open {
+			_ = t.session().Check(true)
+			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
+		}
+	}()
+	if err := t.start(ctx); err != nil {
+		return err
+	}
+	open = true
+	err := t.call(&t.inside, fn)
+	open = false
+	return t.conclude(ctx, err)
+}
+
+// start takes a slot if ctx requests one, and begins the transaction.
+func (t *ownTx) start(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	level := w.isolation
-	if o.isolation != nil {
-		level = *o.isolation
-	}
-	t, plain := &tx{work: w, level: level, lostAt: o.lostAt}, ctx
+	w, plain := t.work, ctx
 	if w.hasAmbient() {
 		t.startSession()
 	}
@@ -143,25 +190,19 @@ func (w *UnitOfWork) once(ctx context.Context, fn func(context.Context) error, o
 		if err := w.gate.Acquire(slot); err != nil {
 			return err
 		}
-		defer slot.Release()               // in case the transaction does not reach finish
 		t.slot, plain = slot, slot.Context // a driver's hooks may pass their context to Do
 		t.request = slot
 	}
-	if t.conn, err = t.begin(plain, sql.TxOptions{Isolation: level, ReadOnly: o.readOnly}); err != nil {
+	if t.conn, err = t.begin(plain); err != nil {
 		return w.notBegun(ctx, err)
 	}
 	t.slot.Began()
+	t.inside = carrier{ctx, carried{tx: &t.tx, outer: carriedBy(ctx)}}
+	return nil
+}
 
-	returned := false
-	defer func() {
-		if !returned {
-			_ = t.session().Check(true)
-			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
-		}
-	}()
-	err = t.call(carry(ctx, t), fn)
-	returned = true
-
+// conclude commits or rolls back. err is the result of Do's function.
+func (t *ownTx) conclude(ctx context.Context, err error) error {
 	misuse := t.session().Check(true) // waits for the running statement, which can change the other faults
 	for _, fault := range []error{t.broken, t.half, ctx.Err(), misuse} {
 		if err == nil {
@@ -182,7 +223,7 @@ func (w *UnitOfWork) notBegun(ctx context.Context, err error) error {
 	return &OpError{Op: "begin", Err: err, Work: w}
 }
 
-func (t *tx) commit(ctx context.Context) error {
+func (t *ownTx) commit(ctx context.Context) error {
 	returned := false
 	defer func() {
 		if !returned { // release the locks if the driver panics
@@ -190,9 +231,9 @@ func (t *tx) commit(ctx context.Context) error {
 			t.finish(false)
 		}
 	}()
-	late := &overtime{Context: ctx}
-	defer late.close()
-	err := t.conn.Commit(late)
+	t.late.Context = ctx
+	defer t.late.close()
+	err := t.conn.Commit(&t.late)
 	returned = true
 	switch {
 	case err == nil:

@@ -14,16 +14,14 @@ type Renewer interface {
 	Renew(ctx context.Context)
 }
 
-// try runs fn in one transaction. If a read-write transaction fails because the PostgreSQL server
-// is read-only, as after a failover, try asks the pool to replace its connections; see [Renewer].
-func (w *UnitOfWork) try(ctx context.Context, fn func(context.Context) error, o options) error {
-	err := w.once(ctx, fn, o)
-	if r, ok := w.beginner.(Renewer); ok && !o.readOnly && readsOnly(err) {
+// renewIfReadOnly asks the pool to replace its connections if err, the failure of a read-write transaction,
+// comes from a read-only PostgreSQL server, as after a failover. See [Renewer].
+func (w *UnitOfWork) renewIfReadOnly(ctx context.Context, err error) {
+	if r, ok := w.beginner.(Renewer); ok && readsOnly(err) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 		defer cancel()
 		r.Renew(ctx)
 	}
-	return err
 }
 
 // readsOnly reports whether err comes from a read-only PostgreSQL server that rejected a write, or

@@ -31,24 +31,13 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	if whole == nil {
 		return Attach(ctx, from), &Loan{}
 	}
-	l := &lent{Context: ctx, part: tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}}
-	l.carried, l.loan = carried{tx: &l.part, outer: carriedBy(from).outer}, Loan{part: &l.part, refusals: ambient.Refusals()}
-	return l, &l.loan
-}
-
-// lent is the context that Lend returns. Its fields share an allocation.
-type lent struct {
-	context.Context
-	part    tx
-	carried carried
-	loan    Loan
-}
-
-func (l *lent) Value(key any) any {
-	if key == (contextKey{}) {
-		return &l.carried
-	}
-	return l.Context.Value(key)
+	l := &struct { // these share an allocation
+		ctx  carrier
+		part tx
+		loan Loan
+	}{part: tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}}
+	l.ctx, l.loan = carrier{ctx, carried{tx: &l.part, outer: carriedBy(from).outer}}, Loan{part: &l.part, refusals: ambient.Refusals()}
+	return &l.ctx, &l.loan
 }
 
 // End revokes the transaction from the context that [Lend] returned. If End returns an error, the

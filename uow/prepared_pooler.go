@@ -251,6 +251,9 @@ const (
 )
 
 func state(err error) string {
+	if err == nil {
+		return ""
+	}
 	var server interface{ SQLState() string }
 	if errors.As(err, &server) {
 		return server.SQLState()

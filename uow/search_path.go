@@ -118,17 +118,20 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	}
 	// If the tables are already pinned to schemas, update only the outbox's schema. The inbox must
 	// keep using the tables in which it recorded the message.
-	if before, ok := t.stores.(located); ok {
+	if before, ok := t.stores.(*located); ok {
 		schemas := maps.Clone(before.at.schemas)
 		delete(schemas, w.tables.outbox)
 		if schema, found := at.schemas[w.tables.outbox]; found {
 			schemas[w.tables.outbox] = schema
 		}
-		at = w.tables.newPlace(schemas)
-	} else if t.delivered {
+		t.stores = &located{t.conn, w.tables.newPlace(schemas), w.tables}
+		return nil
+	}
+	if t.delivered {
 		w.tables.join(t.conn.Native(), at)
 	}
-	t.stores = located{t.conn, at, w.tables}
+	t.pinned = located{t.conn, at, w.tables}
+	t.stores = &t.pinned
 	return nil
 }
 
@@ -251,15 +254,15 @@ type located struct {
 }
 
 // OutboxSchema implements output.Pinned.
-func (l located) OutboxSchema() string { return l.at.schemas[l.tables.outbox] }
+func (l *located) OutboxSchema() string { return l.at.schemas[l.tables.outbox] }
 
-func (l located) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+func (l *located) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	n, err := l.Conn.Exec(ctx, l.at.statement(query), args...)
 	l.tables.missed(err)
 	return n, err
 }
 
-func (l located) Query(ctx context.Context, query string, args ...any) (Rows, error) {
+func (l *located) Query(ctx context.Context, query string, args ...any) (Rows, error) {
 	rows, err := l.Conn.Query(ctx, l.at.statement(query), args...)
 	l.tables.missed(err)
 	return rows, err

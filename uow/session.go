@@ -104,7 +104,7 @@ type turnConn struct {
 
 // OutboxSchema forwards the method of [located].
 func (c turnConn) OutboxSchema() string {
-	if l, ok := c.Conn.(located); ok {
+	if l, ok := c.Conn.(*located); ok {
 		return l.OutboxSchema()
 	}
 	return c.t.work.dialect.Names().Schema

@@ -20,21 +20,19 @@ import (
 // SQL returns a [Beginner] for a database/sql pool. With it, [Tx] returns a *sql.Tx. The caller
 // opens and closes db.
 func SQL(db *sql.DB, opts ...SQLOption) Beginner {
-	return newStdBeginner("*sql.DB", db, beginSQL(db.BeginTx), func(ctx context.Context) (*watchedConn, error) {
+	begin := func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
+		return fromSQL(db.BeginTx(ctx, opts))
+	}
+	return newStdBeginner("*sql.DB", db, begin, func(ctx context.Context) (*watchedConn, error) {
 		conn, err := db.Conn(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return &watchedConn{Conn: conn, begin: beginSQL(conn.BeginTx)}, nil
+		return &watchedConn{Conn: conn}, nil
 	}, opts)
 }
 
-func beginSQL(begin func(context.Context, *sql.TxOptions) (*sql.Tx, error)) beginFunc {
-	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
-		tx, err := begin(ctx, opts)
-		return tx, tx, err
-	}
-}
+func fromSQL(tx *sql.Tx, err error) (*sql.Tx, any, error) { return tx, tx, err }
 
 // SQLX returns a [Beginner] for a sqlx pool. With it, [Tx] returns a *sqlx.Tx or a *sql.Tx. The
 // caller opens and closes db.
@@ -42,23 +40,23 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	if db == nil {
 		db = &sqlx.DB{}
 	}
-	return newStdBeginner("*sqlx.DB", db.DB, beginSQLX(db.BeginTxx), func(ctx context.Context) (*watchedConn, error) {
+	begin := func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
+		return fromSQLX(db.BeginTxx(ctx, opts))
+	}
+	return newStdBeginner("*sqlx.DB", db.DB, begin, func(ctx context.Context) (*watchedConn, error) {
 		conn, err := db.Connx(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return &watchedConn{Conn: conn.Conn, begin: beginSQLX(conn.BeginTxx)}, nil
+		return &watchedConn{Conn: conn.Conn, extended: conn}, nil
 	}, opts)
 }
 
-func beginSQLX(begin func(context.Context, *sql.TxOptions) (*sqlx.Tx, error)) beginFunc {
-	return func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
-		tx, err := begin(ctx, opts)
-		if err != nil {
-			return nil, nil, err
-		}
-		return tx.Tx, tx, nil
+func fromSQLX(tx *sqlx.Tx, err error) (*sql.Tx, any, error) {
+	if err != nil {
+		return nil, nil, err
 	}
+	return tx.Tx, tx, nil
 }
 
 type beginFunc func(context.Context, *sql.TxOptions) (tx *sql.Tx, native any, err error)
@@ -158,23 +156,26 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 
 // beginOn sends BEGIN. If watched is nil, the pool selects the connection.
 func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *watchedConn) (Conn, error) {
-	begin := b.begin
-	if watched != nil {
-		begin = watched.beginTx
-	}
-	own := context.WithoutCancel(ctx)
+	values := ctx
 	if b.plain {
-		own = txmark.Set(own)
+		values = txmark.Set(ctx)
 	}
-	own, cancel := context.WithCancel(own)
+	begin := b.begin
+	var own context.Context
+	var cancel context.CancelFunc
+	if watched == nil {
+		own, cancel = context.WithCancel(context.WithoutCancel(values))
+	} else {
+		begin = watched.beginTx
+		own, cancel = watched.newTxContext(values)
+	}
 	unlink := context.AfterFunc(ctx, cancel)
 	tx, native, err := begin(own, &opts)
-	if err == nil && !unlink() {
-		_ = watched.endTx(tx.Rollback) // the cancellation takes precedence over a rollback error
+	if !unlink() && err == nil {
+		_ = (&stdConn{tx: tx, release: cancel, watched: watched}).Rollback(ctx) // the cancellation takes precedence over its error
 		err = ctx.Err()
 	}
 	if err != nil {
-		unlink()
 		cancel()
 		if ended := ctx.Err(); ended != nil {
 			return nil, ended
@@ -274,15 +275,9 @@ func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, e
 	return stdRows(c.tx.QueryContext(ctx, query, args...))
 }
 
-// Commit commits the transaction. sql.Tx.Commit takes no context, but the pgx driver aborts a
-// commit when the context passed to BeginTx is canceled. With pgx, Commit therefore cancels that
-// context if ctx is canceled.
+// Commit commits the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Commit(ctx context.Context) error {
-	defer c.release()
-	if c.pgx {
-		defer context.AfterFunc(ctx, c.release)()
-	}
-	err := c.watched.endTx(c.tx.Commit)
+	err := c.end(ctx, c.tx.Commit)
 	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
 	}
@@ -291,11 +286,26 @@ func (c *stdConn) Commit(ctx context.Context) error {
 
 // Rollback rolls back the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Rollback(ctx context.Context) error {
+	return mapEnded(mapClosed(c.end(ctx, c.tx.Rollback)))
+}
+
+// end commits or rolls back by calling send. The methods of sql.Tx take no context, but the pgx driver
+// aborts them when the context passed to BeginTx is canceled. With pgx, end therefore cancels that context
+// if ctx is canceled. A watch can do so at no cost to a short transaction.
+func (c *stdConn) end(ctx context.Context, send func() error) error {
 	defer c.release()
-	if c.pgx {
+	watched := c.watched.claimTx()
+	switch {
+	case !c.pgx:
+	case watched && ctx.Err() == nil:
+		c.watched.watch.OnCancel(ctx, c.release)
+	default:
 		defer context.AfterFunc(ctx, c.release)()
 	}
-	return mapEnded(mapClosed(c.watched.endTx(c.tx.Rollback)))
+	if !watched {
+		return send()
+	}
+	return c.watched.endTx(send)
 }
 
 // mapClosed marks pgx's error for a connection that an earlier statement has lost, as other drivers do.

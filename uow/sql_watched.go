@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/jmoiron/sqlx"
+
 	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
@@ -15,13 +17,13 @@ import (
 // watchedConn is a connection of a [watchedPool].
 type watchedConn struct {
 	*sql.Conn
-	begin   beginFunc
-	native  any // the driver's connection, which is used only to find the socket
-	watch   *halfopen.Watch
-	closing sync.Mutex  // held during Close, which can wait for the server
-	inTx    atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
-	link    atomic.Pointer[ctxlink.Link]
-	tx      atomic.Pointer[txContext]
+	extended *sqlx.Conn // nil unless the pool comes from [SQLX]
+	native   any        // the driver's connection, which is used only to find the socket
+	watch    *halfopen.Watch
+	closing  sync.Mutex  // held during Close, which can wait for the server
+	inTx     atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
+	link     atomic.Pointer[ctxlink.Link]
+	tx       atomic.Pointer[txContext]
 }
 
 // linked returns a context that the driver can use until Close.
@@ -90,23 +92,34 @@ func (c *watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// beginTx is a [beginFunc]. The connection is closed when the transaction ends.
-func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
-	defer c.watch.SetKind(c.watch.SetKind(halfopen.Instant))
-	ctx = c.linked(ctx)
-	own := &txContext{Context: ctx, values: context.WithoutCancel(ctx)}
+// newTxContext returns the context for beginTx. It has the values of ctx until Close.
+func (c *watchedConn) newTxContext(ctx context.Context) (_ context.Context, cancel context.CancelFunc) {
+	own := new(txContext)
+	own.Context, cancel = context.WithCancel(own.values.WithoutCancel(ctx))
 	own.conn.Store(c)
+	c.link.Store(&own.values)
 	c.tx.Store(own)
-	tx, native, err := c.begin(own, opts)
+	return own, cancel
+}
+
+// beginTx is a [beginFunc]. The connection is closed when the transaction ends.
+func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql.Tx, native any, err error) {
+	defer c.watch.SetKind(c.watch.SetKind(halfopen.Instant))
+	if c.extended != nil {
+		tx, native, err = fromSQLX(c.extended.BeginTxx(ctx, opts))
+	} else {
+		tx, native, err = fromSQL(c.BeginTx(ctx, opts))
+	}
 	c.inTx.Store(err == nil)
 	return tx, native, err
 }
 
-// endTx commits or rolls back by calling send. c is nil if the transaction is not watched.
+// claimTx reports whether c has an open transaction, which the caller must then end with endTx. c is nil
+// if the transaction is not watched.
+func (c *watchedConn) claimTx() bool { return c != nil && c.inTx.Swap(false) }
+
+// endTx commits or rolls back by calling send, and closes c.
 func (c *watchedConn) endTx(send func() error) error {
-	if c == nil || !c.inTx.Swap(false) {
-		return send()
-	}
 	c.watch.SetKind(halfopen.Listed)
 	err := c.call(func(*watchedConn) error { return send() })
 	_ = c.Close()
@@ -120,7 +133,7 @@ func (c *watchedConn) endTx(send func() error) error {
 // context then calls the stop function of AfterFunc.
 type txContext struct {
 	context.Context
-	values context.Context             // hides the parent from package context, which would bypass AfterFunc
+	values ctxlink.Link                // hides the embedded context from package context, which would bypass AfterFunc
 	conn   atomic.Pointer[watchedConn] // nil after Close, because the driver retains this context
 }
 
@@ -129,7 +142,7 @@ func (c *txContext) Value(key any) any { return c.values.Value(key) }
 func (c *txContext) AfterFunc(f func()) func() bool {
 	stop := context.AfterFunc(c.Context, f)
 	return func() bool {
-		if conn := c.conn.Load(); conn != nil && conn.inTx.Swap(false) {
+		if conn := c.conn.Load(); conn.claimTx() {
 			go func() { _ = conn.Close() }() // Close waits for the transaction's end
 		}
 		return stop()

@@ -2,6 +2,7 @@ package uow
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"sync"
@@ -144,6 +145,9 @@ func (r repeated) Unwrap() error { return r.error }
 func again(fn func() error) error {
 	for try := 1; ; try++ {
 		err := fn()
+		if err == nil {
+			return nil
+		}
 		if met := (repeated{}); !errors.As(err, &met) {
 			return err
 		}
@@ -232,6 +236,10 @@ func (r *inserted) Scan(dest ...any) error {
 			*d = r.row[i]
 		case **string:
 			*d = &r.row[i]
+		case sql.Scanner:
+			if err := d.Scan(r.row[i]); err != nil {
+				return err
+			}
 		default:
 			return fmt.Errorf("uow: cannot scan a text column into %T", d)
 		}

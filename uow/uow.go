@@ -158,9 +158,9 @@ type Option func(*options)
 
 type options struct {
 	retries   int
-	isolation *sql.IsolationLevel
+	isolation sql.IsolationLevel
+	isolated  bool // At has set isolation
 	readOnly  bool
-	lostAt    string // see tx
 }
 
 // Retry makes Do retry its function up to n times after a [dialect.Retryable] error, such as a
@@ -177,7 +177,9 @@ func Retry(n int) Option { return func(o *options) { o.retries = n } }
 // the event isolation_level_ignored: in a handler with the router's logger, and elsewhere with
 // [log/slog]. In a handler of a router with Config.Strict, Do then fails. To set the level of a
 // handler's transaction, use router.SubscriberConfig.Isolation.
-func At(level sql.IsolationLevel) Option { return func(o *options) { o.isolation = &level } }
+func At(level sql.IsolationLevel) Option {
+	return func(o *options) { o.isolation, o.isolated = level, true }
+}
 
 // ReadOnly begins a read-only transaction. It has no effect on a nested Do.
 //

@@ -20,9 +20,19 @@ type Link struct {
 }
 
 // To returns a link to ctx.
-func To(ctx context.Context) *Link {
-	deadline, _ := ctx.Deadline()
-	return &Link{done: ctx.Done(), deadline: deadline, parent: ctx}
+func To(ctx context.Context) *Link { return new(Link).To(ctx) }
+
+// To makes l a link to ctx, and returns l. l must be unused.
+func (l *Link) To(ctx context.Context) *Link {
+	l.deadline, _ = ctx.Deadline()
+	l.done, l.parent = ctx.Done(), ctx
+	return l
+}
+
+// WithoutCancel is like [Link.To], but l has only the values of ctx.
+func (l *Link) WithoutCancel(ctx context.Context) *Link {
+	l.parent = ctx
+	return l
 }
 
 // Cut drops the reference to the parent. Call it after the driver's call has ended, because a context
@@ -50,6 +60,9 @@ func (l *Link) Done() <-chan struct{} { return l.done }
 
 // Err implements context.Context.
 func (l *Link) Err() error {
+	if l.done == nil {
+		return nil
+	}
 	if parent := l.current(); parent != nil {
 		return parent.Err()
 	}

@@ -30,7 +30,8 @@ type Watch struct {
 	mu              sync.Mutex
 	stopped, closed bool
 	stop            context.CancelFunc // ends run; nil until it starts
-	last            context.Context    // see CloseOnCancel
+	last            context.Context    // see OnCancel
+	interrupt       func()             // see OnCancel
 	unregister      func() bool        // undoes register
 }
 
@@ -48,18 +49,25 @@ func (w *Watch) SetKind(kind Kind) Kind { return Kind(w.kind.Swap(int32(kind))) 
 
 // CloseOnCancel closes the socket if ctx is canceled before [Watch.Stop]. It is for the last call on the
 // connection. It has no effect during the first second of the watch, so it costs a short transaction nothing.
-func (w *Watch) CloseOnCancel(ctx context.Context) {
+func (w *Watch) CloseOnCancel(ctx context.Context) { w.OnCancel(ctx, nil) }
+
+// OnCancel is like [Watch.CloseOnCancel], but calls interrupt instead, unless it is nil.
+func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.last = ctx
+	w.last, w.interrupt = ctx, interrupt
 	w.register()
 }
 
 // register reacts to the cancellation of w.last, once run has started. w.mu must be held.
 func (w *Watch) register() {
-	if w.last != nil && w.stop != nil && !w.stopped {
-		w.unregister = context.AfterFunc(w.last, w.closeSocket)
+	if w.last == nil || w.stop == nil || w.stopped {
+		return
 	}
+	if w.interrupt == nil {
+		w.interrupt = w.closeSocket
+	}
+	w.unregister = context.AfterFunc(w.last, w.interrupt)
 }
 
 // Stop ends the watch, which does not close the socket afterward.
@@ -78,6 +86,7 @@ func (w *Watch) Stop() {
 	if w.unregister != nil {
 		w.unregister()
 	}
+	w.last, w.unregister = nil, nil // an idle connection can refer to w, and must not retain a delivery
 }
 
 // Closed reports whether the watch has closed the socket.

@@ -8,8 +8,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -75,18 +77,18 @@ func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.commit, er
 
 // commit leaves the cancellation of ctx to the watch, because pgx would set up its own for every transaction.
 func (o *own) commit(ctx context.Context) error {
-	if ctx.Err() == nil && closesOnCancel(o.tx.Conn()) {
-		o.watch.CloseOnCancel(ctx)
-		ctx = context.WithoutCancel(ctx)
+	if ctx.Err() != nil || !closesOnCancel(o.tx.Conn()) {
+		return o.joined.Commit(o.pooled.last.To(ctx))
 	}
-	return o.joined.Commit(o.pooled.lastCall(ctx))
+	o.watch.CloseOnCancel(ctx)
+	return o.joined.Commit(o.pooled.last.WithoutCancel(ctx))
 }
 
 // Rollback succeeds even if the handler left rows open. pgx then closes the connection, which also
 // rolls back the transaction.
 func (o *own) Rollback(ctx context.Context) error { return o.end(ctx, o.rollback, nil) }
 
-func (o *own) rollback(ctx context.Context) error { return o.joined.Rollback(o.pooled.lastCall(ctx)) }
+func (o *own) rollback(ctx context.Context) error { return o.joined.Rollback(o.pooled.last.To(ctx)) }
 
 // end commits or rolls back by calling send, and releases the connection. It skips send in two
 // cases:
@@ -140,6 +142,22 @@ func explain(err error) error {
 type rows struct {
 	pgx.Rows
 	batch pgx.BatchResults
+}
+
+// Scan sets [sqlrows.Text] values directly, because pgx would plan their conversion for every query.
+func (r rows) Scan(dest ...any) error {
+	fields, values := r.FieldDescriptions(), r.RawValues()
+	if len(dest) != len(fields) || len(dest) != len(values) {
+		return r.Rows.Scan(dest...)
+	}
+	for i, d := range dest {
+		text, ok := d.(*sqlrows.Text)
+		if !ok || fields[i].DataTypeOID != pgtype.TextOID {
+			return r.Rows.Scan(dest...)
+		}
+		text.Set(values[i])
+	}
+	return nil
 }
 
 // Close closes the rows and returns any error that occurs while pgx discards the unread rows. It

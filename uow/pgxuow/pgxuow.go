@@ -86,7 +86,8 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 	if err != nil {
 		return nil, refused(ctx, err)
 	}
-	return reserved{pooled, native}, nil
+	pooled.opts = native
+	return reserved{pooled}, nil
 }
 
 // Look runs a query on the pool. It takes one round trip in pgx's pooler-safe exec modes.
@@ -96,7 +97,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 		return nil, err
 	}
 	conn.watch.SetKind(halfopen.Listed)
-	r, err := conn.Query(conn.lastCall(ctx), query, args...)
+	r, err := conn.Query(conn.last.To(ctx), query, args...)
 	if err != nil {
 		conn.Release()
 		return nil, conn.watch.Explain(explain(err))
@@ -148,8 +149,11 @@ func refused(ctx context.Context, err error) error {
 // lost wraps err in driver.ErrBadConn, so that it is classified as a broken connection. Server
 // errors and pgx's transaction state errors are returned unchanged.
 func lost(err error) error {
+	if err == nil {
+		return nil
+	}
 	var answer *pgconn.PgError
-	if err == nil || errors.As(err, &answer) || errors.Is(err, pgx.ErrTxCommitRollback) || errors.Is(err, pgx.ErrTxClosed) {
+	if errors.As(err, &answer) || errors.Is(err, pgx.ErrTxCommitRollback) || errors.Is(err, pgx.ErrTxClosed) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", driver.ErrBadConn, err)

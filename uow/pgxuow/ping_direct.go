@@ -32,7 +32,7 @@ func (b beginner) Ping(ctx context.Context) error {
 	}
 	defer conn.Release()
 	conn.watch.SetKind(halfopen.Instant)
-	return conn.watch.Explain(conn.Ping(conn.lastCall(ctx)))
+	return conn.watch.Explain(conn.Ping(conn.last.To(ctx)))
 }
 
 // connect opens a connection outside the pool. cfg is a copy of the pool's configuration. Changes to cfg

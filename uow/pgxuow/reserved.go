@@ -5,29 +5,25 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // reserved is a connection on which BEGIN has yet to be sent.
-type reserved struct {
-	pooled *watchedConn
-	opts   pgx.TxOptions
-}
+type reserved struct{ pooled *watchedConn }
 
 func (r reserved) Release() { r.pooled.Release() }
 
 // Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
 func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 	r.pooled.watch.SetKind(halfopen.Instant)
-	tx, err := r.pooled.BeginTx(ctx, r.opts)
+	tx, err := r.pooled.BeginTx(ctx, r.pooled.opts)
 	r.pooled.watch.SetKind(halfopen.Opaque)
 	if err != nil {
 		r.pooled.Release()
 		return nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
-	return &own{joined: joined{tx}, pooled: r.pooled, watch: r.pooled.watch}, nil
+	return r.pooled.began(tx), nil
 }
 
 // Beginning a transaction in a batch requires pgx 5.12. These interfaces detect the feature at run
@@ -38,19 +34,19 @@ type (
 	begun         interface{ Tx() pgx.Tx }
 )
 
+var _, beginsInBatch = any(new(pgx.Batch)).(batchBeginner)
+
 // BeginQuery sends BEGIN and the query in one pgx batch. In exec modes that describe a statement
 // before running it, the first use on each connection costs an extra round trip.
 func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
-	batch := &pgx.Batch{}
-	begin, ok := any(batch).(batchBeginner)
-	if !ok {
+	if !beginsInBatch {
 		return r.beginThenQuery(ctx, query, args...)
 	}
-	begin.BeginTx(r.opts)
+	batch := &pgx.Batch{}
+	any(batch).(batchBeginner).BeginTx(r.pooled.opts)
 	batch.Queue(query, args...)
 	defer r.pooled.watch.SetKind(r.pooled.watch.SetKind(halfopen.Listed))
-	r.pooled.batch = ctxlink.To(ctx)
-	results := r.pooled.SendBatch(r.pooled.batch, batch)
+	results := r.pooled.SendBatch(r.pooled.batch.To(ctx), batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
 		if conn := r.pooled.Conn.Conn(); !conn.IsClosed() && conn.PgConn().TxStatus() == 'I' && ctx.Err() == nil {
@@ -59,7 +55,7 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 		r.pooled.Release()
 		return nil, nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
-	c := &own{joined: joined{results.(begun).Tx()}, pooled: r.pooled, watch: r.pooled.watch}
+	c := r.pooled.began(results.(begun).Tx())
 	first, err := results.Query()
 	if err != nil {
 		_ = results.Close()

@@ -11,18 +11,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// watchedConn is a pooled connection that is closed if it becomes half open.
+// watchedConn is a pooled connection that is closed if it becomes half open. It holds all the state of
+// one checkout, so that a transaction needs few allocations.
+//
+// pgx retains the context of its last batch, and that of its last other call. An idle connection
+// therefore refers to its last watchedConn, which must not refer to a delivery after Release.
 type watchedConn struct {
 	*pgxpool.Conn
-	watch *halfopen.Watch
-	// pgx retains the context of its last batch, and that of its last other call.
-	batch, last *ctxlink.Link
-}
+	socket      halfopen.SocketConn
+	watch       *halfopen.Watch
+	batch, last ctxlink.Link
 
-// lastCall returns the context for the last call before Release.
-func (c *watchedConn) lastCall(ctx context.Context) context.Context {
-	c.last = ctxlink.To(ctx)
-	return c.last
+	opts pgx.TxOptions // set by Reserve
+	tx   own           // set by began
 }
 
 func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
@@ -30,8 +31,15 @@ func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	socket := halfopen.SocketConn{Socket: conn.Conn().PgConn().Conn()}
-	return &watchedConn{Conn: conn, watch: b.monitor.Watch(context.Background(), socket)}, nil // pgx handles cancellations itself
+	c := &watchedConn{Conn: conn, socket: halfopen.SocketConn{Socket: conn.Conn().PgConn().Conn()}}
+	c.watch = b.monitor.Watch(context.Background(), &c.socket) // pgx handles cancellations itself
+	return c, nil
+}
+
+// began returns the [uow.Conn] for the transaction that has begun on c.
+func (c *watchedConn) began(tx pgx.Tx) *own {
+	c.tx = own{joined: joined{tx}, pooled: c, watch: c.watch}
+	return &c.tx
 }
 
 // Release returns the connection to the pool. Further calls do nothing.
