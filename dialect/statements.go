@@ -150,7 +150,7 @@ var known = map[string]contents{
 		required: "hold_dead keep_as_was edit read_as_was hold_dead_staged keep_as_was_staged edit_staged",
 	},
 	"outbox.sql": {
-		required: "append find claim_bounded|claim_marked|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
+		required: "append_binary|append find claim_bounded|claim_marked|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
 		optional: append([]string{
 			"purge_numbers", // same purpose as in inbox.sql
 			// A forwarder with a topic filter needs these three. They are optional because custom
@@ -160,7 +160,7 @@ var known = map[string]contents{
 		}, ofQueues...),
 	},
 	"stored.sql": {
-		required: "append find claim_bounded|claim_marked|claim release renew reject stats",
+		required: "append_binary|append find claim_bounded|claim_marked|claim release renew reject stats",
 		// claim_keyless is a cheaper claim_marked for a queue without ordering keys.
 		optional: append([]string{"claim_keyless"}, ofQueues...),
 	},
@@ -255,8 +255,9 @@ var ofQueues = []string{
 	// unmodified reports whether the outbox table is as the migrations created it. Inserting returned
 	// messages together also requires this statement.
 	"unmodified",
-	"append_one",   // faster variant of append for a single row
-	"ledger",       // runs before append if a statement can write only one table (SQLite)
+	// These are faster variants of append_binary and append for a single row.
+	"append_one_binary", "append_one",
+	"ledger",       // runs before the insert if a statement can write only one table (SQLite)
 	"before_find",  // frees messages with expired leases if find cannot do so itself
 	"before_claim", // planner settings that make claim use its indexes (Postgres)
 	// claim_due_keys finds ordering keys by due time, where a scan from key to key would pass many

@@ -35,7 +35,7 @@ func TestD4_BuiltInDialectsAreComplete(t *testing.T) {
 // warned of. What one of the dialects here does without, every dialect may lack.
 func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 	lacking := map[string]int{}
-	alternatives := strings.NewReplacer("claim_marked", "claim_bounded") // a dialect needs one of them
+	alternatives := strings.NewReplacer("claim_marked", "claim_bounded", "append_binary", "append") // a dialect needs one of each pair
 	for _, d := range builtIn {
 		for place := range statements(t, d) {
 			lacking[alternatives.Replace(place)]++
@@ -160,7 +160,7 @@ func TestD4_StatementsThatAreMissingOrUnknown(t *testing.T) {
 	require.EqualError(t, err, "dialect sqlite3: batch.sql: statements missing: find_batch")
 	require.Equal(t, []string{"batch.sql: find_bach"}, d.Unknown())
 	_, err = d.Load("outbox.sql")
-	require.ErrorContains(t, err, "statements missing: append, find")
+	require.ErrorContains(t, err, "statements missing: append_binary or append, find")
 	require.NotContains(t, err.Error(), "complete", "the form of the first release is enough")
 	_, err = d.Load("inbox.sql")
 	require.ErrorIs(t, err, fs.ErrNotExist)

@@ -12,7 +12,7 @@ package dialect
 //     inboxstore/subscriber_delivery.go or inboxstore/memory_accept.go.
 //  2. begin takes the value as an argument. Custom dialects must keep working; see "To change a
 //     statement's arguments" in statements.go. begin_batch reads the value from wireKey
-//     (inboxstore/store_batch.go). append and ledger read it from wireRow
+//     (inboxstore/store_batch.go). append, append_binary and ledger read it from wireRow
 //     (outboxstore/envelope_wire.go).
 //  3. replay_ledger copies the value from inbox_stored, so that table needs the column too, unless
 //     the value is in the message's metadata. The other inserting statements need no value.
@@ -35,7 +35,7 @@ package dialect
 //		inbox.sql: begin, begin_keyless (mysql)
 //		lifecycle.sql: requeue_record (mysql)
 //		retry.sql: behind (mysql), postpone (mysql)
-//		stored.sql: append (postgres, mysql), append_one (postgres), ledger (sqlite3)
+//		stored.sql: append (mysql), append_binary (postgres), append_one_binary (postgres), ledger (sqlite3)
 //	read or changed by
 //		backlog.sql: count_queues, count_queues_indexed
 //		batch.sql: begin_batch (mysql), find_batch, find_batch_first
@@ -56,7 +56,7 @@ package dialect
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), requeue_record (mysql), retry_exists (postgres)
 //		purge.sql: delete_inbox, delete_inbox_indexed, has_age_index (postgres), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed
 //		retry.sql: behind (mysql), list_postponed, list_postponed_indexed, postpone (mysql)
-//		stored.sql: append, append_one (postgres), before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_marked (postgres), find, stats, stats_indexed
+//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_marked (postgres), find, stats, stats_indexed
 //
 // inbox_stored: accepted, retrying and dead messages.
 //
@@ -65,7 +65,7 @@ package dialect
 //		edit.sql: keep_as_was
 //		inbox_erase.sql: insert_stripped
 //		retry.sql: behind, postpone
-//		stored.sql: append, append_one (postgres)
+//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres)
 //	read or changed by
 //		attempts.sql: lock_leased
 //		backlog.sql: count_queues, count_queues_indexed, first_keyed, first_keyed_indexed
@@ -89,7 +89,7 @@ package dialect
 //		purge.sql: copies (postgres, sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored
 //		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, list_postponed_indexed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting (sqlite3, mysql), retried, retry_now, summarize_stored, topic_head, unpostpone
 //		state.sql: inbox_blocked, inbox_originals, inbox_page, inbox_rows, inbox_unfinished
-//		stored.sql: append, append_one (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
+//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
 //
 // inbox_failures: the number of failed deliveries of each message.
 //

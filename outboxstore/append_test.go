@@ -72,9 +72,7 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 
 	// One that is there at each insert, and gone at each look, ends the tries.
 	before[statements["find"]] = `UPDATE outbox_messages SET message_id = 'away' WHERE message_id = 'b'`
-	for _, name := range []string{"append", "append_one"} {
-		before[statements[name]] = `UPDATE outbox_messages SET message_id = 'b' WHERE message_id = 'away'`
-	}
+	before[statements["append_binary"]] = `UPDATE outbox_messages SET message_id = 'b' WHERE message_id = 'away'`
 	_, err = outbox.AppendOwn(t.Context(), envelope("b", "new"))
 	require.ErrorContains(t, err, "deleted before they could be read; retry the transaction")
 }

@@ -84,7 +84,14 @@ func (e Envelope) copy() Envelope {
 	if e.Message == nil {
 		return e
 	}
-	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
+	e = e.copySharingPayload()
+	e.Message.Payload = slices.Clone(e.Message.Payload)
+	return e
+}
+
+// copySharingPayload is like copy, but does not copy the payload. e must have a message.
+func (e Envelope) copySharingPayload() Envelope {
+	m := message.NewMessage(e.Message.UUID, e.Message.Payload)
 	m.SetContext(e.Message.Context())
 	m.Metadata = maps.Clone(e.Message.Metadata)
 	if m.Metadata == nil {

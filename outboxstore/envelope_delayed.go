@@ -48,7 +48,7 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 	}
 	// As in delay.NewPublisher, the metadata takes precedence over the context.
 	if !d.IsZero() && e.Message.Metadata[delayedFor] == "" {
-		e, changed = e.copy(), true
+		e, changed = e.copySharingPayload(), true
 		delay.Message(e.Message, d)
 	}
 	if e.DueAt.IsZero() {

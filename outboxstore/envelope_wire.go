@@ -3,7 +3,6 @@ package outboxstore
 import (
 	"bytes"
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -28,12 +27,17 @@ type wireRow struct {
 	Tenant   string  `json:"tenant"`
 	Key      *string `json:"key"`
 	Ordering *string `json:"ordering"`
-	Payload  string  `json:"payload"` // hex-encoded, because JSON has no binary type
 	Metadata string  `json:"metadata"`
 	Type     *string `json:"type"`
 	Source   *string `json:"source"`
 	Occurred *int64  `json:"occurred"`
 	Due      *int64  `json:"due"`
+
+	// Start, which counts from 1, and Size locate the payload in the result of joinPayloads.
+	Start int `json:"start"`
+	Size  int `json:"size"`
+
+	payload []byte // see joinPayloads and encodeHexList
 }
 
 // wireIdentity is the JSON form of the keys used to look up an envelope's row.
@@ -48,9 +52,20 @@ type wireIdentity struct {
 func encodeRow(e *Envelope, metadata string) wireRow {
 	return wireRow{
 		Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey), Ordering: nilIfEmpty(e.OrderingKey),
-		Payload: hex.EncodeToString(e.Message.Payload), Metadata: metadata,
+		payload: e.Message.Payload, Metadata: metadata,
 		Type: nilIfEmpty(e.ContentType), Source: nilIfEmpty(e.Source), Occurred: micros(e.OccurredAt), Due: micros(e.dueAt()),
 	}
+}
+
+// insertedRow is an element of an insert statement's result.
+type insertedRow struct {
+	seq, due  int64
+	topic, id string
+}
+
+// UnmarshalJSON decodes the array [seq, topic, id, due].
+func (r *insertedRow) UnmarshalJSON(array []byte) error {
+	return json.Unmarshal(array, &[...]any{&r.seq, &r.topic, &r.id, &r.due})
 }
 
 // encodeMetadata encodes metadata as a JSON object. It does not escape HTML characters, so that the
@@ -114,7 +129,8 @@ func nilIfEmpty(text string) *string {
 	if text == "" {
 		return nil
 	}
-	return &text
+	set := text // taking the parameter's address would allocate for an empty text too
+	return &set
 }
 
 func value(text *string) string {

@@ -137,13 +137,19 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" }) {
 		err = o.store.rows(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
 	}
+	for _, e := range envelopes {
+		o.bytes += len(e.Message.Payload)
+	}
 	for i, e := range envelopes {
-		e = e.copy()
+		if o.bytes < chunkBytes {
+			e = e.copy()
+		} else { // a full buffer is flushed before the next handler can reuse a payload's memory
+			e = e.copySharingPayload()
+		}
 		e.DueAt = e.dueAt()
 		e.Message.Metadata = storedMetadata(ctx, e.Message)
 		e.Message.SetContext(context.Background())
 		envelopes[i] = e
-		o.bytes += len(e.Message.Payload)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -268,7 +268,7 @@ const (
 func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 	from, size := 0, 0
 	for i := range rows {
-		bytes := len(rows[i].Payload)/2 + len(rows[i].Metadata)
+		bytes := len(rows[i].payload) + len(rows[i].Metadata)
 		if i-from == chunkRows || i > from && size+bytes > chunkBytes {
 			chunks = append(chunks, rows[from:i])
 			from, size = i, 0
@@ -303,7 +303,7 @@ func (s *Store) number(ctx context.Context, rows []wireRow) error {
 
 // insertChunk inserts rows with one statement and records the results of the new rows.
 func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error {
-	statement, args, err := s.insertStatement(rows)
+	statement, args, payloads, err := s.insertStatement(rows)
 	if err != nil {
 		return err
 	}
@@ -315,6 +315,10 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 			return err
 		}
 	}
+	if payloads != nil {
+		// The payloads come last, because a further argument could make the driver copy its buffer.
+		args = append(args, payloads)
+	}
 	return s.rows(ctx, statement, args, func(scan scanFunc) error {
 		var fresh, restored *string
 		if err := scan(&fresh, &restored); err != nil || fresh == nil {
@@ -324,14 +328,25 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 	})
 }
 
-// insertStatement returns the name and arguments of the statement that inserts rows.
-func (s *Store) insertStatement(rows []wireRow) (statement string, args []any, err error) {
-	bound, r := lockTimeout(s.limits.lockWait), rows[0]
-	if _, has := s.sql["append_one"]; has && len(rows) == 1 && r.Seq == nil {
-		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Payload, r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil
+// insertStatement returns the name and arguments of the statement that inserts rows. payloads is an
+// additional last argument. It is nil if args contain the payloads in hexadecimal.
+func (s *Store) insertStatement(rows []wireRow) (statement string, args []any, payloads []byte, err error) {
+	bound, r := lockTimeout(s.limits.lockWait), &rows[0]
+	single := len(rows) == 1 && r.Seq == nil
+	switch {
+	case single && s.sql["append_one_binary"] != "":
+		args = make([]any, 0, 13) // with room for the queue name and the payload
+		args = append(args, bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Metadata, r.Type, r.Source, r.Occurred, r.Due)
+		return "append_one_binary", s.scoped(args...), joinPayloads(rows), nil
+	case single && s.sql["append_one"] != "":
+		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload), r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil, nil
+	case s.sql["append_binary"] != "":
+		payloads = joinPayloads(rows)
+		list, err := encodeList(rows)
+		return "append_binary", s.scoped(bound, list), payloads, err
 	}
-	list, err := encodeList(rows)
-	return "append", s.scoped(bound, list), err
+	list, err := encodeHexList(rows)
+	return "append", s.scoped(bound, list), nil, err
 }
 
 func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
@@ -339,26 +354,17 @@ func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Millisec
 // enqueued records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
 // due] arrays.
 func (b *batch) enqueued(fresh string) error {
-	var rows [][4]json.RawMessage
+	var rows []insertedRow
 	if err := json.Unmarshal([]byte(fresh), &rows); err != nil {
 		return err
 	}
 	for _, row := range rows {
-		var (
-			seq, due  int64
-			topic, id string
-		)
-		for column, dest := range []any{&seq, &topic, &id, &due} {
-			if err := json.Unmarshal(row[column], dest); err != nil {
-				return err
-			}
-		}
-		i, ok := b.slot(identity{"id", topic, id})
+		i, ok := b.slot(identity{"id", row.topic, row.id})
 		if !ok {
-			return fmt.Errorf("the insert returned row %d, which matches no envelope", seq)
+			return fmt.Errorf("the insert returned row %d, which matches no envelope", row.seq)
 		}
-		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: seq}
-		b.due = append(b.due, due)
+		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: row.seq}
+		b.due = append(b.due, row.due)
 	}
 	return nil
 }

@@ -22,13 +22,13 @@ type QueueConfig struct {
 	// Package is the package name used in validation errors. Required.
 	Package string
 	// Statements is the name of the dialect's SQL file for the queue. The file must define the
-	// statements append, find, claim_bounded (or claim_marked, or claim), release, renew, reject and
-	// stats. If the database needs them, it also defines reserve, which reserves sequence numbers, and
-	// ledger, which inserts the inbox rows. Required.
+	// statements append_binary (or append), find, claim_bounded (or claim_marked, or claim), release,
+	// renew, reject and stats. If the database needs them, it also defines reserve, which reserves
+	// sequence numbers, and ledger, which inserts the inbox rows. Required.
 	Statements string
 	// Scope is the name of the queue within its table; see [Store.Scope]. It is passed as the last
 	// argument of the SQL statements append, append_one, ledger, find, claim and stats, and as the
-	// second to last argument of claim_bounded.
+	// second to last argument of append_binary, append_one_binary and claim_bounded.
 	Scope string
 }
 

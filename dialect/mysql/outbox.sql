@@ -71,6 +71,9 @@ COALESCE(g.seq, {first} + g.n)
 -- open transaction that has inserted the same message. If that transaction commits, the library
 -- runs the statement again, which then skips the duplicate.
 --
+-- There is no append_binary. The driver sends the arguments of a prepared statement as text, so the
+-- server would corrupt a binary payload if the client and connection character sets differ.
+--
 -- Without the CONVERT of the payload, MariaDB stores empty payloads when it uses a temporary table.
 -- name: append
 {number}, @inbox_rows = $2;

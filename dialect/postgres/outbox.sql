@@ -48,6 +48,7 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages',
 -- Arguments:
 --   $1  lock wait timeout, such as '5000ms'
 --   $2  JSON array of messages (see wireRow in package outboxstore)
+--   $3  the concatenated payloads; a message's fields start and size locate its payload
 --
 -- Sequence numbers follow the order in which the caller gave the messages (n). Rows are inserted in
 -- the order of their IDs and keys (place), so that two transactions with the same messages cannot
@@ -57,21 +58,24 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages',
 -- lock_timeout limits the wait and is restored afterward, as in the begin statement of inbox.sql.
 -- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
 -- transaction.
--- name: append
+--
+-- A dialect can define append instead, which lacks $3. Each message then has the field payload, in
+-- hexadecimal.
+-- name: append_binary
 WITH {bound}, numbered AS MATERIALIZED (
     SELECT coalesce(g.seq, nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass)) AS number,
-           g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.payload, g.metadata, g.type, g.source,
+           g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.start, g.size, g.metadata, g.type, g.source,
            'epoch'::timestamptz + g.occurred * interval '1 microsecond' AS occurred,
            'epoch'::timestamptz + g.due * interval '1 microsecond' AS due
     FROM (SELECT * FROM json_to_recordset($2::text::json) AS r(
               n bigint, place bigint, seq bigint, topic text, id text, tenant text, key text, ordering text,
-              payload text, metadata text, type text, source text, occurred bigint, due bigint)
+              start int, size int, metadata text, type text, source text, occurred bigint, due bigint)
           ORDER BY r.n) AS g
 ), staged AS (
     INSERT INTO outbox_messages (seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
                                  payload, metadata, content_type, source, occurred_at, due_at)
     SELECT g.number, g.topic, g.id, g.tenant, g.key, g.ordering,
-           decode(g.payload, 'hex'), g.metadata, g.type, g.source, g.occurred,
+           substr($3::bytea, g.start, g.size), g.metadata, g.type, g.source, g.occurred,
            coalesce(g.due, least(g.occurred, now()))
     FROM bound, numbered AS g
     ORDER BY g.place
@@ -83,8 +87,8 @@ FROM (SELECT json_agg(json_build_array(seq, topic, message_id,
                                        (extract(epoch FROM due_at) * 1000000)::bigint))::text AS rows
       FROM staged) AS fresh;
 
--- Inserts a single message, with the same behavior and result as append. Most handlers send only
--- one message, and this form takes about 25% less server time.
+-- Inserts a single message, with the same behavior and result as append_binary. Most handlers send
+-- only one message, and this form takes about 25% less server time.
 --
 -- Arguments:
 --   $1   lock wait timeout, such as '5000ms'
@@ -93,20 +97,23 @@ FROM (SELECT json_agg(json_build_array(seq, topic, message_id,
 --   $4   tenant
 --   $5   idempotency key or NULL
 --   $6   ordering key or NULL
---   $7   payload in hexadecimal
---   $8   metadata
---   $9   content type or NULL
---   $10  source or NULL
---   $11  occurrence time or NULL
---   $12  due time or NULL
--- name: append_one
+--   $7   metadata
+--   $8   content type or NULL
+--   $9   source or NULL
+--   $10  occurrence time or NULL
+--   $11  due time or NULL
+--   $12  payload
+--
+-- A dialect can define append_one instead. Its $7 is the payload in hexadecimal, and its $8 to $12
+-- are $7 to $11 of this statement.
+-- name: append_one_binary
 WITH {bound}, staged AS (
     INSERT INTO outbox_messages (topic, message_id, tenant_id, idempotency_key, ordering_key,
                                  payload, metadata, content_type, source, occurred_at, due_at)
-    SELECT $2::text, $3::text, $4::text, $5::text, $6::text, decode($7::text, 'hex'), $8::text, $9::text, $10::text,
-           'epoch'::timestamptz + $11::bigint * interval '1 microsecond',
-           coalesce('epoch'::timestamptz + $12::bigint * interval '1 microsecond',
-                    least('epoch'::timestamptz + $11::bigint * interval '1 microsecond', now()))
+    SELECT $2::text, $3::text, $4::text, $5::text, $6::text, $12::bytea, $7::text, $8::text, $9::text,
+           'epoch'::timestamptz + $10::bigint * interval '1 microsecond',
+           coalesce('epoch'::timestamptz + $11::bigint * interval '1 microsecond',
+                    least('epoch'::timestamptz + $10::bigint * interval '1 microsecond', now()))
     FROM bound
     ON CONFLICT DO NOTHING
     RETURNING seq, topic, message_id, due_at
@@ -116,7 +123,7 @@ SELECT (SELECT json_build_array(json_build_array(seq, topic, message_id,
        set_config('lock_timeout', before, true)
 FROM bound;
 
--- For each message that the append statement skipped as a duplicate, returns the existing outbox
+-- For each message that append_binary skipped as a duplicate, returns the existing outbox
 -- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
@@ -124,8 +131,8 @@ FROM bound;
 --
 -- Arguments: $1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 --
--- This is a separate statement because the snapshot of append does not show a row that was
--- committed while append waited.
+-- This is a separate statement because the snapshot of the insert does not show a row that was
+-- committed while the insert waited.
 -- name: find
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source,

@@ -30,19 +30,20 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 's
 --   $1  lock wait timeout, such as '5000ms'
 --   $2  JSON array of messages (see wireRow in package outboxstore)
 --   $3  consumer
+--   $4  the concatenated payloads, as in outbox.sql
 --
 -- The inbox row is inserted first, with the same lock wait as in the begin statement of inbox.sql.
 -- The NOT EXISTS conditions avoid waiting for an existing inbox row, which stays locked while its
 -- handler runs.
--- name: append
+-- name: append_binary
 WITH {bound}, numbered AS MATERIALIZED (
     SELECT coalesce(g.seq, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass)) AS number,
-           g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.payload, g.metadata, g.type, g.source,
+           g.place, g.topic, g.id, g.tenant, g.key, g.ordering, g.start, g.size, g.metadata, g.type, g.source,
            'epoch'::timestamptz + g.occurred * interval '1 microsecond' AS occurred,
            'epoch'::timestamptz + g.due * interval '1 microsecond' AS due
     FROM (SELECT * FROM json_to_recordset($2::text::json) AS r(
               n bigint, place bigint, seq bigint, topic text, id text, tenant text, key text, ordering text,
-              payload text, metadata text, type text, source text, occurred bigint, due bigint)
+              start int, size int, metadata text, type text, source text, occurred bigint, due bigint)
           ORDER BY r.n) AS g
 ), fresh AS (
     INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
@@ -56,7 +57,7 @@ WITH {bound}, numbered AS MATERIALIZED (
     INSERT INTO inbox_stored AS o (seq, consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
                                    payload, metadata, content_type, source, occurred_at, due_at)
     SELECT g.number, $3::text, g.topic, g.id, g.tenant, g.key, g.ordering,
-           decode(g.payload, 'hex'), g.metadata, g.type, g.source, g.occurred,
+           substr($4::bytea, g.start, g.size), g.metadata, g.type, g.source, g.occurred,
            coalesce(g.due, least(g.occurred, now()))
     FROM numbered AS g WHERE (g.id IN (SELECT message_id FROM fresh)) IS TRUE
     ORDER BY g.place
@@ -67,23 +68,23 @@ FROM (SELECT json_agg(json_build_array(seq, '', message_id,
                                        (extract(epoch FROM due_at) * 1000000)::bigint))::text AS fresh
       FROM staged) AS rows;
 
--- Stores a single message, with the same behavior and result as append. The arguments are those of
--- append_one in outbox.sql, followed by the consumer.
--- name: append_one
+-- Stores a single message, with the same behavior and result as append_binary. $1 to $11 are as in
+-- append_one_binary of outbox.sql, $12 is the consumer, and $13 is the payload.
+-- name: append_one_binary
 WITH {bound}, fresh AS (
     INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
-    SELECT 'a', $13::text, g.id, g.tenant, g.key
+    SELECT 'a', $12::text, g.id, g.tenant, g.key
     FROM bound, (SELECT $3::text AS id, $4::text AS tenant, $5::text AS key) AS g
-    WHERE {is_new $13::text}
+    WHERE {is_new $12::text}
     ON CONFLICT DO NOTHING
     RETURNING 1
 ), staged AS (
     INSERT INTO inbox_stored AS o (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
                                    payload, metadata, content_type, source, occurred_at, due_at)
-    SELECT $13::text, $2::text, $3::text, $4::text, $5::text, $6::text, decode($7::text, 'hex'), $8::text, $9::text, $10::text,
-           'epoch'::timestamptz + $11::bigint * interval '1 microsecond',
-           coalesce('epoch'::timestamptz + $12::bigint * interval '1 microsecond',
-                    least('epoch'::timestamptz + $11::bigint * interval '1 microsecond', now()))
+    SELECT $12::text, $2::text, $3::text, $4::text, $5::text, $6::text, $13::bytea, $7::text, $8::text, $9::text,
+           'epoch'::timestamptz + $10::bigint * interval '1 microsecond',
+           coalesce('epoch'::timestamptz + $11::bigint * interval '1 microsecond',
+                    least('epoch'::timestamptz + $10::bigint * interval '1 microsecond', now()))
     FROM fresh
     {or_replace}
 )

@@ -17,11 +17,15 @@
 -- Arguments:
 --   ?1  lock wait timeout (ignored, but must not be NULL)
 --   ?2  JSON array of messages (see wireRow in package outboxstore)
--- name: append
+--   ?3  the concatenated payloads; a message's fields start and size locate its payload
+--
+-- substr returns NULL for an empty blob.
+-- name: append_binary
 INSERT INTO outbox_messages (topic, message_id, tenant_id, idempotency_key, ordering_key,
                              payload, metadata, content_type, source, occurred_at, due_at)
 SELECT g.value ->> 'topic', g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key', g.value ->> 'ordering',
-       unhex(g.value ->> 'payload'), g.value ->> 'metadata', g.value ->> 'type', g.value ->> 'source', g.value ->> 'occurred',
+       coalesce(substr(?3, g.value ->> 'start', g.value ->> 'size'), x''),
+       g.value ->> 'metadata', g.value ->> 'type', g.value ->> 'source', g.value ->> 'occurred',
        coalesce(g.value ->> 'due', min(coalesce(g.value ->> 'occurred', 9223372036854775807),
                                        CAST(unixepoch('subsec') * 1000000 AS INTEGER)))
 FROM json_each(?2) AS g
@@ -30,7 +34,7 @@ ORDER BY g.key
 ON CONFLICT DO NOTHING
 RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 
--- For each message that the append statement skipped as a duplicate, returns the existing outbox
+-- For each message that append_binary skipped as a duplicate, returns the existing outbox
 -- row. A match by topic and message ID takes precedence over a match by tenant and idempotency key.
 --
 -- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,

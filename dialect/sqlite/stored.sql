@@ -15,7 +15,7 @@
 --   ?2  JSON array of messages (see wireRow in package outboxstore)
 --   ?3  consumer
 --
--- This statement runs before append, because a SQLite statement writes only one table.
+-- This statement runs before append_binary, because a SQLite statement writes only one table.
 -- name: ledger
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key)
 SELECT 'a', ?3, g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key'
@@ -35,11 +35,13 @@ RETURNING message_id;
 --   ?1  lock wait timeout (ignored, but must not be NULL)
 --   ?2  JSON array of messages (see wireRow in package outboxstore)
 --   ?3  consumer
--- name: append
+--   ?4  the concatenated payloads, as in outbox.sql
+-- name: append_binary
 INSERT INTO inbox_stored (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
                           payload, metadata, content_type, source, occurred_at, due_at)
 SELECT ?3, g.value ->> 'topic', g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key', g.value ->> 'ordering',
-       unhex(g.value ->> 'payload'), g.value ->> 'metadata', g.value ->> 'type', g.value ->> 'source', g.value ->> 'occurred',
+       coalesce(substr(?4, g.value ->> 'start', g.value ->> 'size'), x''),
+       g.value ->> 'metadata', g.value ->> 'type', g.value ->> 'source', g.value ->> 'occurred',
        coalesce(g.value ->> 'due', min(coalesce(g.value ->> 'occurred', 9223372036854775807), CAST(unixepoch('subsec') * 1000000 AS INTEGER)))
 FROM json_each(?2) AS g
 CROSS JOIN inbox_messages AS m ON m.consumer = ?3 AND {selective m.message_id = g.value ->> 'id'} AND m.state = 'a'
