@@ -57,8 +57,7 @@ type Delivery struct {
 
 	bind    sync.Once // sets handler
 	handler string
-	// handlerName caches a value of the parent context that most stages read.
-	handlerName any
+	parent  parentCache
 
 	mu           sync.Mutex
 	begun        bool // a pipeline has adopted the delivery
@@ -193,6 +192,37 @@ type Entry struct {
 	Set bool
 }
 
+// parentCache holds the properties of the parent context that every stage and statement reads. Each read would
+// otherwise pass through all contexts of the subscriber. The zero value caches nothing.
+type parentCache struct {
+	handlerName any
+	done        <-chan struct{} // the deadline is valid only if done is set
+	deadline    time.Time
+	hasDeadline bool
+}
+
+func cacheOf(ctx context.Context) parentCache {
+	c := parentCache{handlerName: ctx.Value(handlerNameKey), done: ctx.Done()}
+	c.deadline, c.hasDeadline = ctx.Deadline()
+	return c
+}
+
+// Deadline implements context.Context.
+func (d *Delivery) Deadline() (time.Time, bool) {
+	if d.parent.done == nil {
+		return d.Context.Deadline()
+	}
+	return d.parent.deadline, d.parent.hasDeadline
+}
+
+// Done implements context.Context.
+func (d *Delivery) Done() <-chan struct{} {
+	if d.parent.done == nil {
+		return d.Context.Done()
+	}
+	return d.parent.done
+}
+
 type deliveryKey struct{}
 
 // Value implements context.Context.
@@ -200,8 +230,8 @@ func (d *Delivery) Value(key any) any {
 	if key == (deliveryKey{}) {
 		return d
 	}
-	if d.handlerName != nil && key == handlerNameKey {
-		return d.handlerName
+	if d.parent.handlerName != nil && key == handlerNameKey {
+		return d.parent.handlerName
 	}
 	value := d.Context.Value(key)
 	if value != nil && d.decorating.Load() && !IsRouterKey(key) && d.Subscription.Value(key) == nil {
@@ -260,7 +290,7 @@ func Consumer(msg *message.Message, fallback string) string {
 // New starts a delivery from a broker and adds it to the context of msg.
 func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
-	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, begun: true, handlerName: ctx.Value(handlerNameKey)}
+	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, begun: true, parent: cacheOf(ctx)}
 	d.boundHandler(message.HandlerNameFromCtx(d))
 	d.decorating.Store(p.Undecorated && p.Subscription != nil)
 	msg.SetContext(d)
