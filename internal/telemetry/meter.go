@@ -32,6 +32,8 @@ type meter struct {
 	durations []Duration
 	known     sync.Map // value of the label → *options
 
+	placeholder metric.MeterProvider // set if the application has installed no provider yet
+
 	limit  int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
 	adding sync.Mutex // guards values, and additions to known
 	values int
@@ -56,7 +58,10 @@ type options struct {
 func newMeter(provider metric.MeterProvider, label string) *meter {
 	m := &meter{Meter: orGlobal(provider).Meter(Scope), label: label}
 	if named, ok := provider.(routerProvider); ok {
-		m.router = []attribute.KeyValue{attribute.String("router", named.name)}
+		m.router, provider = []attribute.KeyValue{attribute.String("router", named.name)}, named.provider
+	}
+	if provider = orGlobal(provider); TypeName(provider) == "global.meterProvider" {
+		m.placeholder = provider
 	}
 	return m
 }
@@ -79,12 +84,12 @@ func (m *meter) attributes(own ...attribute.KeyValue) metric.MeasurementOption {
 func (m *meter) counter(name, unit, description string) Counter {
 	instrument, _ := m.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
 	m.counters = append(m.counters, instrument)
-	return Counter{meter: m, instrument: instrument, enabled: enabled(instrument)}
+	return Counter{meter: m, instrument: instrument, enabled: m.enabled(instrument)}
 }
 
 func (m *meter) duration(name, description string) Duration {
 	instrument, _ := m.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(description), metric.WithExplicitBucketBoundaries(buckets...))
-	d := Duration{m, instrument, enabled(instrument)}
+	d := Duration{m, instrument, m.enabled(instrument)}
 	m.durations = append(m.durations, d)
 	return d
 }
@@ -92,9 +97,12 @@ func (m *meter) duration(name, description string) Duration {
 // enabled returns a function that reports whether the instrument's measurements are recorded.
 // Instruments have an Enabled method only since OpenTelemetry 1.40, and requiring that version
 // would break services with an older SDK.
-func enabled(instrument any) func(context.Context) bool {
+func (m *meter) enabled(instrument any) func(context.Context) bool {
 	if asked, ok := instrument.(interface{ Enabled(context.Context) bool }); ok {
 		return asked.Enabled
+	}
+	if m.placeholder != nil {
+		return func(context.Context) bool { return otel.GetMeterProvider() != m.placeholder }
 	}
 	wanted := true
 	switch instrument.(type) {
