@@ -293,7 +293,7 @@ func (s *scheduler) stop(p *partition) {
 		p.full = false
 		p.setFull(false)
 	}
-	s.ready = slices.DeleteFunc(s.ready, func(r *record) bool { return r.partition == p })
+	s.ready = slices.DeleteFunc(s.ready, func(r readyRecord) bool { return r.record.partition == p })
 	s.resuming = slices.DeleteFunc(s.resuming, func(l *slot) bool { return l.record.partition == p })
 	heap.Init(&s.ready)
 	for r := p.unfinished.oldest; r != nil; r = r.newer {
@@ -408,16 +408,22 @@ func (l *recordList) remove(r *record) {
 }
 
 // oldestFirst implements [heap.Interface].
-type oldestFirst []*record
+type oldestFirst []readyRecord
+
+// readyRecord repeats a record's arrival, because reading the records would miss the CPU's cache.
+type readyRecord struct {
+	arrival uint64
+	record  *record
+}
 
 func (h *oldestFirst) Len() int           { return len(*h) }
 func (h *oldestFirst) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
 func (h *oldestFirst) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-func (h *oldestFirst) Push(r any)         { *h = append(*h, r.(*record)) }
+func (h *oldestFirst) Push(r any)         { *h = append(*h, readyRecord{r.(*record).arrival, r.(*record)}) }
 
 func (h *oldestFirst) Pop() any {
 	last := len(*h) - 1
-	r := (*h)[last]
+	r := (*h)[last].record
 	*h = slices.Delete(*h, last, last+1)
 	return r
 }
