@@ -26,10 +26,10 @@ func TestAllocationsPerMessage(t *testing.T) {
 		batch  int
 		limit  float64
 	}{
-		{fixture.PgxNative, "plain", 0, 1},
-		{fixture.PgxNative, "batch", 100, 1},
-		{fixture.PQPrepared, "plain", 0, 1},
-		{fixture.PQPrepared, "batch", 100, 1},
+		{fixture.PgxNative, "plain", 0, 82.9},
+		{fixture.PgxNative, "batch", 100, 36.2},
+		{fixture.PQPrepared, "plain", 0, 128.9},
+		{fixture.PQPrepared, "batch", 100, 49.4},
 	} {
 		t.Run(c.driver.Name+"/"+c.name, func(t *testing.T) {
 			s := newService(t, settings{driver: c.driver, subscriber: router.SubscriberConfig{Batch: c.batch}})

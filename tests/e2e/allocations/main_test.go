@@ -1,5 +1,5 @@
 // Package allocations_test pins the allocations and the stack of a successful delivery through the whole
-// router. The tests measure the process, so none of them is parallel.
+// router, and the allocations of an outgoing message. The tests measure the process, so none of them is parallel.
 //
 // To see where the allocations are:
 //
@@ -7,6 +7,7 @@
 package allocations_test
 
 import (
+	"context"
 	"strconv"
 	"testing"
 	"time"
@@ -26,6 +27,7 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 // service runs a router whose handler inserts one row per message.
 type service struct {
+	ctx    context.Context // cancelable, like the context of a broker's message
 	source fake.Subscription
 	sent   int
 }
@@ -39,11 +41,12 @@ type settings struct {
 }
 
 func newService(t *testing.T, with settings) *service {
-	s := &service{source: make(fake.Subscription, max(with.subscriber.Batch, 1))}
+	s := &service{ctx: t.Context(), source: make(fake.Subscription, max(with.subscriber.Batch, 1))}
 	_, dsn := fixture.OpenPostgresDSN(t)
 	pool := with.driver.Open(t, dsn, 24)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(pool.Work), EnableOutbox: router.Off}, nil)
 	require.NoError(t, err)
+	with.subscriber.Ordered = router.Off
 	r.AddMiddleware(with.middlewares...)
 	r.AddConsumerHandler("billing", "orders", router.Configure(s.source, with.subscriber), func(msg *message.Message) error {
 		if err := pool.Effect(msg.Context(), "billing", msg.UUID); err != nil || with.inHandler == nil {
@@ -63,7 +66,7 @@ func (s *service) messages(n int) []*message.Message {
 	all := make([]*message.Message, n)
 	for i := range all {
 		s.sent++
-		all[i] = message.NewMessage("order-"+strconv.Itoa(s.sent), []byte(`{"amount": 100, "currency": "EUR"}`))
+		all[i] = message.NewMessageWithContext(s.ctx, "order-"+strconv.Itoa(s.sent), []byte(`{"amount": 100, "currency": "EUR"}`))
 		all[i].Metadata.Set("correlation_id", "checkout")
 	}
 	return all
