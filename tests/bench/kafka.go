@@ -33,11 +33,11 @@ import (
 func kafkaCases() []benchmark {
 	return []benchmark{{
 		name:  "K1 Kafka, shared transactions",
-		lines: []line{{"K1", "Kafka, 1,000 keys, Batch at 100 / hand-written franz-go loop with an inbox", "msg/s", "ours", "by hand", atLeast(0.6)}},
+		lines: []line{{"K1", "Kafka, 1,000 keys, Batch at 100 / hand-written franz-go loop with an inbox", "msg/s", "ours", "by hand", atLeast(0.8)}},
 		open:  kafkaWorkload{messages: 10000, batch: 100, workers: 4}.sides,
 	}, {
 		name:  "K2 Kafka, slow handler",
-		lines: []line{{"K2", "Kafka, 1,000 keys, 5 ms handler, 32 concurrent / hand-written franz-go loop with an inbox", "msg/s", "ours", "by hand", atLeast(0.8)}},
+		lines: []line{{"K2", "Kafka, 1,000 keys, 5 ms handler, 32 concurrent / hand-written franz-go loop with an inbox", "msg/s", "ours", "by hand", atLeast(0.9)}},
 		open:  kafkaWorkload{messages: 4000, handlerTime: 5 * time.Millisecond, inFlight: 32, workers: 32}.sides,
 	}}
 }
