@@ -330,17 +330,19 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 
 // insertStatement returns the name and arguments of the statement that inserts rows. payloads is an
 // additional last argument. It is nil if args contain the payloads in hexadecimal.
+//
+// The hexadecimal statements take precedence, because a custom dialect may have added them to a built-in file.
 func (s *Store) insertStatement(rows []wireRow) (statement string, args []any, payloads []byte, err error) {
 	bound, r := lockTimeout(s.limits.lockWait), &rows[0]
 	single := len(rows) == 1 && r.Seq == nil
 	switch {
+	case single && s.sql["append_one"] != "":
+		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload), r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil, nil
 	case single && s.sql["append_one_binary"] != "":
 		args = make([]any, 0, 13) // with room for the queue name and the payload
 		args = append(args, bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Metadata, r.Type, r.Source, r.Occurred, r.Due)
 		return "append_one_binary", s.scoped(args...), joinPayloads(rows), nil
-	case single && s.sql["append_one"] != "":
-		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload), r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil, nil
-	case s.sql["append_binary"] != "":
+	case s.sql["append"] == "":
 		payloads = joinPayloads(rows)
 		list, err := encodeList(rows)
 		return "append_binary", s.scoped(bound, list), payloads, err

@@ -132,7 +132,7 @@ DELETE FROM inbox_messages AS m
 USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
 WHERE EXISTS (SELECT FROM old) AND m.ctid = o.place AND m.tableoid = o.part;
 
--- For each message that the append statement skipped as a duplicate, returns the existing message.
+-- For each message that append_binary skipped as a duplicate, returns the existing message.
 -- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
 -- a dead one, the result has sequence number 0 and no payload.

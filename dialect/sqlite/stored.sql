@@ -72,7 +72,7 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
     SELECT (SELECT i.message_id FROM inbox_messages AS i
             WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key') FROM json_each(?1) AS g);
 
--- For each message that the append statement skipped as a duplicate, returns the existing message.
+-- For each message that append_binary skipped as a duplicate, returns the existing message.
 -- It looks for an inbox row with the same message ID, then for one with the same idempotency key,
 -- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
 -- a dead one, the result has sequence number 0 and no payload.
