@@ -190,14 +190,11 @@ func (r *txRunner) once() error {
 	defer r.msg.SetContext(r.ctx)
 	r.began, r.tries = time.Now(), 0
 	var begin context.Context
+	options := []uow.Option{uow.Retry(r.cfg.Retries)}
 	if r.runsHandler {
-		begin = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg))
+		begin, options = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg)), r.cfg.options(options...)
 	} else {
 		begin = txmark.Separate(r.ctx)
-	}
-	options := []uow.Option{uow.Retry(r.cfg.Retries), uow.At(r.cfg.Isolation)}
-	if !r.runsHandler || r.cfg.Isolation == sql.LevelDefault {
-		options = options[:1]
 	}
 	for waits := 0; ; waits++ {
 		err := r.work.Do(begin, r.try, options...)

@@ -13,7 +13,7 @@ import (
 )
 
 // endTimeout limits operations that must run even if the caller's context is canceled, such as a
-// rollback. For a commit, the timeout starts within a second of the cancellation. Only package pgxuow applies
+// rollback. For a commit, the timeout starts within a second of the cancellation. Only pgx applies
 // the timeout to commits and rollbacks; package halfopen limits those of the other drivers.
 const endTimeout = 5 * time.Second
 

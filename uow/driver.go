@@ -67,7 +67,8 @@ type Conn interface {
 	Native() any
 }
 
-// Rows is the result of a query. Its methods are a subset of those of *sql.Rows.
+// Rows is the result of a query. Its methods are a subset of those of *sql.Rows. As there, a
+// destination of Scan can be a [sql.Scanner].
 type Rows interface {
 	Next() bool
 	Scan(dest ...any) error

@@ -164,7 +164,7 @@ func (g *Gate) dispatch() {
 	if g.shares.waiting == 0 {
 		return
 	}
-	size := g.size() // it can change at any time
+	size := g.size() // it can change at any time, unless the pool is fixed
 	for r := g.shares.next(size); r != nil; r = g.shares.next(size) {
 		g.wake(r)
 	}

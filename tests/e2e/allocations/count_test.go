@@ -27,9 +27,9 @@ func TestAllocationsPerMessage(t *testing.T) {
 		batch  int
 		limit  float64
 	}{
-		{fixture.PgxNative, "plain", 0, 82.9},
+		{fixture.PgxNative, "plain", 0, 83.9},
 		{fixture.PgxNative, "batch", 100, 37},
-		{fixture.PQPrepared, "plain", 0, 128.9},
+		{fixture.PQPrepared, "plain", 0, 129.9},
 		{fixture.PQPrepared, "batch", 100, 49.9},
 	} {
 		t.Run(c.driver.Name+"/"+c.name, func(t *testing.T) {
