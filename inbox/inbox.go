@@ -85,6 +85,7 @@ type Postponed struct {
 	// deduplicated.
 	Key Key
 	// UUID, Topic, Payload and Metadata hold the message in the form in which it was delivered.
+	// A store must not modify Payload or Metadata.
 	UUID, Topic string
 	Payload     []byte
 	Metadata    map[string]string

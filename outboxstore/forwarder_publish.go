@@ -63,6 +63,7 @@ type subscribedQueue interface{ Subscribed() }
 // to a handler. The exception is a [subscribedQueue].
 func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 	_, subscribed := f.source.(subscribedQueue)
+	subscribed = subscribed && f.subject.consumer != ""
 	var own context.Context
 	var cancel context.CancelFunc
 	if subscribed {

@@ -307,7 +307,7 @@ func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 }
 
 // forget lets a stopped handler's function be garbage collected. In the list of subscribers that
-// Run closes at shutdown, it replaces decorated, which references the handler, with own, the
+// Run closes at shutdown, it replaces decorated, which can reference the handler, with own, the
 // application's plain subscriber. own stays open, because other handlers may still use it.
 func (r *Router) forget(decorated, own message.Subscriber) {
 	r.mu.Lock()

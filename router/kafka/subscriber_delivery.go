@@ -153,7 +153,7 @@ func (q *subscription) send(r *record) {
 	q.scheduler.fail(r)
 }
 
-// delivered is a message with the layers of its context. They share one allocation with their slot.
+// delivered is a message with the layers of its context. It is a field of slot, which saves allocations.
 type delivered struct {
 	msg     message.Message
 	record  introspect.RecordContext
