@@ -38,7 +38,7 @@ type Store struct {
 	planner     *queryplan.Planner
 	lockWait    time.Duration
 	lockWaitArg any                    // lockWait as the argument of a statement
-	searchPath  atomic.Pointer[string] // the latest that begin has read, or nil
+	searchPath  atomic.Pointer[string] // the last search path that begin read, or nil
 	maxPayload  int
 	configErr   error
 	stored      queues

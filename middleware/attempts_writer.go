@@ -320,6 +320,7 @@ func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
 	return inbox.Failure{Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Topic: r.Topic, Error: cause.Error(), Counted: counted}
 }
 
+// deadOf copies the payload, because the subscriber may deliver its bytes again.
 func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
 	return inbox.Dead{
 		Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Tenant: r.Key.Tenant, IdempotencyKey: r.Key.IdempotencyKey, Topic: r.Topic,

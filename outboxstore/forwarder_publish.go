@@ -51,8 +51,8 @@ func messageOf(e Envelope) *message.Message {
 	return m
 }
 
-// subscribedQueue is the source of an inboxstore.Subscriber. Its Deliver function sets the message's context, and
-// waits for the handler.
+// subscribedQueue is the source of an inboxstore.Subscriber. The subscriber's deliver function sets the message's
+// context, and waits for the handler.
 type subscribedQueue interface{ Subscribed() }
 
 // publish passes one row to the publisher. The message's context is canceled if the call exceeds

@@ -331,7 +331,8 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 // insertStatement returns the name and arguments of the statement that inserts rows. payloads is an
 // additional last argument. It is nil if args contain the payloads in hexadecimal.
 //
-// The hexadecimal statements take precedence, because a custom dialect may have added them to a built-in file.
+// A hexadecimal statement takes precedence over its binary variant, because a custom dialect may have added it to
+// a built-in file.
 func (s *Store) insertStatement(rows []wireRow) (statement string, args []any, payloads []byte, err error) {
 	bound, r := lockTimeout(s.limits.lockWait), &rows[0]
 	single := len(rows) == 1 && r.Seq == nil

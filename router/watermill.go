@@ -215,7 +215,7 @@ func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(
 }
 
 // identify finds the name and topics of a handler that was added directly to the embedded Watermill
-// router. It subscribes to a probe message, whose context gets them like that of any message.
+// router. It passes a probe message through the subscription, and reads them from its context.
 func (s *subscription) identify() {
 	probe := func(ctx context.Context, _ string) (<-chan *message.Message, error) {
 		out := make(chan *message.Message, 1)

@@ -46,16 +46,16 @@ type tx struct {
 }
 
 // hook is a callback of [AfterCommit] or [UnitOfWork.AfterEnd].
-type hook interface{ Ended(committed bool) }
+type hook interface{ ended(committed bool) }
 
 type (
 	endHook    func(committed bool)
 	commitHook func()
 )
 
-func (h endHook) Ended(committed bool) { h(committed) }
+func (h endHook) ended(committed bool) { h(committed) }
 
-func (h commitHook) Ended(committed bool) {
+func (h commitHook) ended(committed bool) {
 	if committed {
 		h()
 	}
@@ -317,7 +317,7 @@ func (t *tx) takeHooks(mark int) []hook {
 func call(hooks []hook, committed bool) {
 	if last := len(hooks) - 1; last >= 0 {
 		defer call(hooks[:last], committed)
-		hooks[last].Ended(committed)
+		hooks[last].ended(committed)
 	}
 }
 

@@ -101,7 +101,7 @@ func RouterValuesOf(ctx context.Context) *RouterValues {
 	return v
 }
 
-// AddTo returns ctx with the values. It needs one context for all of them.
+// AddTo returns ctx with the values. It allocates one context for all values.
 func (v *RouterValues) AddTo(ctx context.Context) context.Context { return &routed{ctx, v} }
 
 type routed struct {

@@ -21,9 +21,9 @@ type receipt struct {
 }
 
 // attach returns the context of the delivery. It must be called only once.
-func (r *receipt) attach(ctx context.Context, facts delivery.Receipt) context.Context {
-	facts.GivenBack = &r.givenBack
-	r.ctx = delivery.ReceiptContext{Context: ctx, Receipt: facts}
+func (r *receipt) attach(ctx context.Context, info delivery.Receipt) context.Context {
+	info.GivenBack = &r.givenBack
+	r.ctx = delivery.ReceiptContext{Context: ctx, Receipt: info}
 	return &r.ctx
 }
 
