@@ -33,13 +33,25 @@ import (
 func kafkaCases() []benchmark {
 	return []benchmark{{
 		name:  "K1 Kafka, shared transactions",
-		lines: []line{{"K1", "Kafka, 1,000 keys, Batch at 100 / hand-written franz-go loop with an inbox", "msg/s", "ours", "by hand", atLeast(0.8)}},
+		lines: kafkaLines("K1", "Batch at 100", atLeast(0.8)),
 		open:  kafkaWorkload{messages: 10000, batch: 100, workers: 4}.sides,
 	}, {
 		name:  "K2 Kafka, slow handler",
-		lines: []line{{"K2", "Kafka, 1,000 keys, 5 ms handler, 32 concurrent / hand-written franz-go loop with an inbox", "msg/s", "ours", "by hand", atLeast(0.9)}},
+		lines: kafkaLines("K2", "5 ms handler, 32 concurrent", atLeast(0.9)),
 		open:  kafkaWorkload{messages: 4000, handlerTime: 5 * time.Millisecond, inFlight: 32, workers: 32}.sides,
+	}, {
+		name:  "K3 Kafka, one message per transaction",
+		lines: kafkaLines("K3", "32 concurrent", target{}),
+		open:  kafkaWorkload{messages: 10000, inFlight: 32, workers: 32}.sides,
 	}}
+}
+
+func kafkaLines(id, workload string, throughput target) []line {
+	return []line{
+		{id, "Kafka, 1,000 keys, " + workload + " / hand-written franz-go loop with an inbox", "msg/s", "ours", "by hand", throughput},
+		{id, "…: allocations per message", "allocs", "ours allocs", "by hand allocs", target{}},
+		{id, "…: client CPU time per message", "µs", "ours cpu", "by hand cpu", target{}},
+	}
 }
 
 type kafkaWorkload struct {
@@ -68,8 +80,8 @@ func (w kafkaWorkload) sides(t *T) []side {
 	b.pool = newPool(t, b.db.dsn, 36)
 	b.fill(t)
 	return []side{
-		func(t *T) figures { return figures{"ours": b.measure(t, b.ours)} },
-		func(t *T) figures { return figures{"by hand": b.measure(t, b.byHand)} },
+		func(t *T) figures { return b.measure(t, "ours", b.ours) },
+		func(t *T) figures { return b.measure(t, "by hand", b.byHand) },
 	}
 }
 
@@ -114,15 +126,15 @@ func (b *kafkaBench) fill(t *T) {
 	require.NoError(t, client.ProduceSync(t.Context(), records...).FirstErr())
 }
 
-// measure returns the messages per second from the first handler call to the last commit. consume runs
+// measure returns the figures of the named side, from the first handler call to the last commit. consume runs
 // until its context is canceled.
-func (b *kafkaBench) measure(t *T, consume func(ctx context.Context, group string, handle kafkaHandler) error) float64 {
+func (b *kafkaBench) measure(t *T, name string, consume func(ctx context.Context, group string, handle kafkaHandler) error) figures {
 	b.db.empty(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	began, allRan := sync.OnceValue(time.Now), make(chan struct{})
+	began, allRan := sync.OnceValue(readUsage), make(chan struct{})
 	var runs atomic.Int64
 	running.Go(func() {
 		defer cancel()
@@ -145,14 +157,18 @@ func (b *kafkaBench) measure(t *T, consume func(ctx context.Context, group strin
 	for ctx.Err() == nil && b.db.count(t, `SELECT count(*) FROM effects`) < b.messages {
 		time.Sleep(time.Millisecond)
 	}
-	took := time.Since(began())
+	before, after := began(), readUsage()
 	cancel()
 	running.Wait()
 	b.db.requireHandled(t, b.messages, true)
 	require.Zero(t, b.db.count(t, `
 		SELECT count(*) FROM (SELECT message_id, lag(message_id) OVER (PARTITION BY split_part(message_id, '/', 1) ORDER BY seq) FROM effects) AS e
 		WHERE message_id < lag`), "messages that were overtaken by a later message of their key")
-	return rate(b.messages, took)
+	return figures{
+		name:             rate(b.messages, after.at.Sub(before.at)),
+		name + " allocs": float64(after.allocations-before.allocations) / float64(b.messages),
+		name + " cpu":    float64((after.cpu - before.cpu).Microseconds()) / float64(b.messages),
+	}
 }
 
 func (b *kafkaBench) ours(ctx context.Context, group string, handle kafkaHandler) error {
