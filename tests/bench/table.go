@@ -45,7 +45,7 @@ func writeReport(out io.Writer, f facts, results []result, o options) {
 		p("\n%d targets met, %d missed.", met, missed)
 	}
 	p("\nCounted, not timed, by tests: round trips a message (H6) by TestH6_RoundTrips in tests/e2e/inbox, allocations a message (A1) by")
-	p("TestAllocations and BenchmarkDelivery in middleware.")
+	p("TestAllocationsPerMessage in tests/e2e/allocations.")
 }
 
 func (l lineResult) ours() string { return number(l.Ours) + " " + l.Unit }
