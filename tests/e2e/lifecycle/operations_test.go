@@ -120,7 +120,9 @@ func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A held delivery does not end before the resume, which an overlap cannot wait for.
 	// A possible duplicate is also held if a middleware rejects its probe.
 	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || m.cfg.Tenants && (r.viaAccept || r.viaBroker) && m.sys.app.rejects(r.id))
-	if m.cfg.InboxSubscriber || oneIn(t, 3) || held && m.overlapping {
+	// Chain would give a broker's message its own ordering key.
+	otherKey := m.cfg.Chain && m.cfg.OrderingKeys && r.order != chainOrderingKey
+	if m.cfg.InboxSubscriber || oneIn(t, 3) || held && m.overlapping || otherKey {
 		return m.accept(r, time.Time{})
 	}
 	// A broker with one message in flight cannot ask for a rescue while another delivery is running.
