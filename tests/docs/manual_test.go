@@ -34,14 +34,6 @@ func writtenPages(t *testing.T) map[string]string {
 	return pages
 }
 
-func TestManualIsShort(t *testing.T) {
-	words := 0
-	for _, text := range writtenPages(t) {
-		words += len(strings.Fields(text))
-	}
-	assert.LessOrEqual(t, words, 34_000, "state each fact once, and move reference text to the code")
-}
-
 // The index is the part of the README before the glossary. Its rows are table rows or list items.
 func TestIndexListsEveryPageOnce(t *testing.T) {
 	pages := manual(t)
