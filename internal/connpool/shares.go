@@ -11,7 +11,7 @@ import (
 //   - Once a second consumer has used the pool, the last slot goes only to a consumer that holds none.
 //   - If one consumer took all slots before that, another can borrow a spare connection; see mayBorrow.
 //
-// A [Request.Urgent] goes first, and can take the last slot.
+// A [Request.Urgent] overtakes only the requests of its own consumer.
 type shares struct {
 	slots int            // held by all consumers
 	held  map[string]int // by consumer, without zeros
@@ -56,7 +56,7 @@ func (s *shares) hasRoom(r *Request, size int) bool {
 	case limit == 0, free > 1:
 		return true
 	case free == 1:
-		return !s.several || r.Urgent || s.held[r.Consumer] == 0
+		return !s.several || s.held[r.Consumer] == 0
 	default:
 		return free == 0 && s.mayBorrow(r, size-limit)
 	}
@@ -107,8 +107,5 @@ func (s *shares) next(size int) (best *Request) {
 }
 
 func (s *shares) precedes(a, b *Request) bool {
-	if a.Urgent != b.Urgent {
-		return a.Urgent
-	}
 	return cmp.Or(cmp.Compare(s.held[a.Consumer], s.held[b.Consumer]), cmp.Compare(a.arrival, b.arrival)) < 0
 }

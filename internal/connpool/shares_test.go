@@ -45,7 +45,21 @@ func TestA30_LastSlotIsLeftToOtherConsumers(t *testing.T) {
 			requireAdmitted(t, "y", mail...)
 			mail[0].Release()
 		}
-		requireAdmitted(t, "y", p.request(t, &Request{Context: t.Context(), Consumer: "billing", Urgent: true}))
+	})
+}
+
+// Dead hooks are urgent, and can hang like handlers.
+func TestA30_UrgentRequestStaysWithinItsShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(5)
+		p.ask(t, "mail", 1)[0].Release()
+		billing := p.ask(t, "billing", 4)
+		hook := p.request(t, &Request{Context: t.Context(), Consumer: "billing", Urgent: true})
+		mail := p.ask(t, "mail", 1)[0]
+		requireAdmitted(t, "--y", billing[3], hook, mail)
+		mail.Release()
+		billing[0].Release()
+		requireAdmitted(t, "-y", billing[3], hook)
 	})
 }
 
@@ -79,7 +93,7 @@ func TestA30_RandomRequests(t *testing.T) {
 					requests = slices.Delete(requests, i, i+1)
 					synctest.Wait()
 				} else {
-					requests = append(requests, p.ask(t, string("aaaabc"[random.IntN(6)]), 1)...)
+					requests = append(requests, p.request(t, &Request{Context: t.Context(), Consumer: string("aaaabc"[random.IntN(6)]), Urgent: random.IntN(4) == 0}))
 				}
 				held, total := map[string]int{}, 0
 				for _, r := range requests {
