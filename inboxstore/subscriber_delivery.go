@@ -229,7 +229,11 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		if cause != nil {
 			reason += ": " + cause.Error()
 		}
-		ctx = delivery.WithStoreOptions(ctx, delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID})
+		details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}
+		if state.Uncommitted.Load() && details.DeadHook(ctx) != nil {
+			details.NoHook, reason = true, delivery.DoubtUncommitted.Explain(errors.New(reason)).Error()
+		}
+		ctx = delivery.WithStoreOptions(ctx, details)
 		err = store.lifecycle().Bury(ctx, inbox.Dead{
 			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: row.Envelope.Topic,
 			Payload: state.Original.Payload, Metadata: state.Original.Metadata, Error: reason, Attempts: row.Rejections + 1,

@@ -2,7 +2,6 @@ package middleware
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -32,6 +31,8 @@ type failure struct {
 	nackSent  bool // the handler's nack has reached the subscriber
 	// mayBeProcessed is set if the message must be kept although its effects may have committed.
 	mayBeProcessed bool
+	// uncommitted is set if the handler returned nil, but left its transaction aborted or unusable.
+	uncommitted bool
 
 	inPlace     bool // a held delivery cannot move to the retry queue
 	crowded     bool // a held delivery is delaying other messages
@@ -41,15 +42,15 @@ type failure struct {
 type failureKind int
 
 const (
-	failedRun   failureKind = iota // the stages have returned the cause
-	invalid                        // the message is known to have no valid ID
-	crashed                        // too many deliveries have never finished
-	hookCrashed                    // the dead hook of such a message has not finished either
-	swallowed                      // a middleware has acked a stored message whose handler had failed
-	dropped                        // a middleware has acked a message that it passed on earlier; see errDropped
-	reused                         // another payload has taken the message's ID
-	hookFailed                     // the dead hook has failed
-	unfinished                     // the message must run again, and no broker or row holds it
+	failedRun  failureKind = iota // the stages have returned the cause
+	invalid                       // the message is known to have no valid ID
+	crashed                       // CountBeforeStart has counted the last attempt, which never finished
+	expired                       // too many leases of a stored message have expired
+	swallowed                     // a middleware has acked a stored message whose handler had failed
+	dropped                       // a middleware has acked a message that it passed on earlier; see errDropped
+	reused                        // another payload has taken the message's ID
+	hookFailed                    // the dead hook has failed
+	unfinished                    // the message must run again, and no broker or row holds it
 )
 
 // A source holds the message while its delivery is unacked.
@@ -77,8 +78,9 @@ type disposition struct {
 	jitter jitter
 
 	hook    hookMode
-	invalid bool          // the message may need a generated ID
-	line    logline.Error // reports the dead message
+	doubt   delivery.Doubt // explains skipHook, unless the cause does
+	invalid bool           // the message may need a generated ID
+	line    logline.Error  // reports the dead message
 }
 
 type action int
@@ -132,8 +134,8 @@ func decide(p policy, f failure) disposition {
 	switch {
 	case f.kind == crashed:
 		return f.dead(logDeadAfterCrashes, noCount, runHook)
-	case f.kind == hookCrashed:
-		return f.dead(logDeadAfterCrashes, noCount, skipHook)
+	case f.kind == expired: // another message may have caused the crashes
+		return f.dead(logDeadAfterCrashes, noCount, runHook).inDoubt(delivery.DoubtExpired)
 	case f.kind == swallowed:
 		return f.dead(logDeadSwallowed, countAttempt, runHook)
 	case f.kind == dropped:
@@ -158,18 +160,9 @@ func decide(p policy, f failure) disposition {
 	return decideAttempt(p, f)
 }
 
-// hookCrashes is how often the dead hook of a crashed message may crash too before it is skipped.
-const hookCrashes = 2
-
-// afterExpiredLeases returns the failure of a stored message after n expired leases, or no cause if it can run again.
-func (p policy) afterExpiredLeases(n int) (kind failureKind, cause error) {
-	switch limit := max(p.MaxAttempts, delivery.MinExpiredLeases); {
-	case p.MaxAttempts < 0, n < limit:
-		return failedRun, nil
-	case n < limit+hookCrashes:
-		return crashed, delivery.ExpiredLeasesError(n)
-	}
-	return hookCrashed, fmt.Errorf("%w; any dead hook was skipped, because it did not finish either", delivery.ExpiredLeasesError(n))
+// allowsExpiredLeases reports whether a stored message can run again after n expired leases.
+func (p policy) allowsExpiredLeases(n int) bool {
+	return p.MaxAttempts < 0 || n < max(p.MaxAttempts, delivery.MinExpiredLeases)
 }
 
 // decideAttempt decides about a failure that counts as an attempt.
@@ -245,5 +238,17 @@ func (f failure) dead(line logline.Error, count counting, hook hookMode) disposi
 	if f.mayBeProcessed {
 		hook = recordHook
 	}
-	return disposition{action: markDead, count: count, hook: hook, line: line}
+	d := disposition{action: markDead, count: count, hook: hook, line: line}
+	if f.uncommitted {
+		return d.inDoubt(delivery.DoubtUncommitted)
+	}
+	return d
+}
+
+// inDoubt skips the hook without recording it, so that it runs if the message fails after a replay.
+func (d disposition) inDoubt(doubt delivery.Doubt) disposition {
+	if d.hook == runHook {
+		d.hook, d.doubt = skipHook, doubt
+	}
+	return d
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // TestB6_Decide is the specification of what a failed delivery means.
@@ -109,16 +110,30 @@ func TestB6_Decide(t *testing.T) {
 			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
 		{"the retry of an invalid message's hook", aside, failure{kind: invalid, cause: failed},
 			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
-		{"a crash in the last attempt", aside, failure{kind: crashed, cause: errBegun, counted: true},
+		{"a crash in the last attempt under CountBeforeStart", aside, failure{kind: crashed, cause: errBegun, counted: true},
 			disposition{action: markDead, hook: runHook, line: logDeadAfterCrashes}},
-		{"a dead hook that crashes too", aside, failure{kind: hookCrashed, cause: errBegun},
-			disposition{action: markDead, hook: skipHook, line: logDeadAfterCrashes}},
 		{"a swallowed error of a stored message", aside, failure{kind: swallowed, cause: errSwallowed},
 			disposition{action: markDead, count: countAttempt, hook: runHook, line: logDeadSwallowed}},
 		{"a dropped retry may be filtered, so it runs no hook", aside, failure{kind: dropped, cause: errDropped},
 			disposition{action: markDead, hook: skipHook, line: logDeadSwallowed}},
 		{"a reused ID may be a duplicate, so it runs no hook", aside, failure{kind: reused, cause: failed},
 			disposition{action: markDead, hook: skipHook, line: deadReusedLine()}},
+
+		// The library's own doubt runs no hook. It records none either, so a failure after a replay runs the hook.
+		{"expired leases", aside, failure{kind: expired, cause: delivery.ExpiredLeasesError(5)},
+			disposition{action: markDead, hook: skipHook, doubt: delivery.DoubtExpired, line: logDeadAfterCrashes}},
+		{"a success in an unusable transaction is retried like a failure", held, failure{cause: failed, attempts: 1, uncommitted: true},
+			disposition{action: holdUnacked, count: countAttempt, wait: time.Second, jitter: around}},
+		{"a success in an unusable transaction in the last attempt", held, failure{cause: failed, attempts: 3, uncommitted: true},
+			disposition{action: markDead, count: countAttempt, hook: skipHook, doubt: delivery.DoubtUncommitted, line: logDeadAfterAttempts}},
+		{"the same, if its error is classified as permanent", held, failure{cause: permanent, attempts: 1, uncommitted: true},
+			disposition{action: markDead, count: countAttempt, hook: skipHook, doubt: delivery.DoubtUncommitted, line: logDeadPermanently}},
+		{"the same, if a middleware swallows its error", aside, failure{kind: swallowed, cause: errSwallowed, uncommitted: true},
+			disposition{action: markDead, count: countAttempt, hook: skipHook, doubt: delivery.DoubtUncommitted, line: logDeadSwallowed}},
+		{"a commit that a deferred constraint rejects is no doubt", held, failure{cause: &uow.OpError{Op: "commit", Err: failed}, attempts: 3},
+			disposition{action: markDead, count: countAttempt, hook: runHook, line: logDeadAfterAttempts}},
+		{"a doubt does not enable the hook of a message that may be processed", aside, failure{kind: expired, cause: failed, mayBeProcessed: true},
+			disposition{action: markDead, hook: recordHook, line: logDeadAfterCrashes}},
 
 		// A failed dead hook has no attempt limit.
 		{"a failed hook is held", held, failure{kind: hookFailed, cause: permanent, attempts: 3},

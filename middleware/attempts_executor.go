@@ -186,11 +186,10 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		_, err = e.settle(e.record, e.failure(invalid, cause, false))
 		return false, false, err
 	}
-	if stored := e.record.Delivery.Stored; stored != nil && stored.ExpiredLeases > 0 {
-		if kind, cause := e.policy.afterExpiredLeases(stored.ExpiredLeases); cause != nil {
-			e.record.Delivery.Report(delivery.Failed, cause)
-			return false, false, e.buryCrashed(e.failure(kind, cause, false), stored.ExpiredLeases)
-		}
+	if stored := e.record.Delivery.Stored; stored != nil && !e.policy.allowsExpiredLeases(stored.ExpiredLeases) {
+		cause := delivery.ExpiredLeasesError(stored.ExpiredLeases)
+		e.record.Delivery.Report(delivery.Failed, cause)
+		return false, false, e.buryCrashed(e.failure(expired, cause, false), stored.ExpiredLeases)
 	}
 	begun := e.writer.countBeforeStart()
 	e.number.start(begun)
@@ -218,6 +217,7 @@ func (e *executor) buryCrashed(f failure, attempts int) error {
 // failure returns the facts that are known before any query.
 func (e *executor) failure(kind failureKind, cause error, counted bool) failure {
 	f := failure{kind: kind, cause: cause, counted: counted, attempts: 1, inPlace: e.holder.crowded == nil}
+	f.uncommitted = e.record.Delivery.Uncommitted.Load()
 	if stored := e.record.Delivery.Stored; stored != nil && stored.Key.Claim != nil {
 		f.source = fromAccept
 	} else if stored != nil {

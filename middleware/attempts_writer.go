@@ -147,6 +147,9 @@ func (w writer) bury(res result) (_ result, err error) {
 	if res.invalid {
 		res = w.nameInvalid(res)
 	}
+	if res.doubt != "" && w.cfg.OnDead != nil {
+		res.cause = res.doubt.Explain(res.cause)
+	}
 	w.number.start(res.attempts) // the hook cannot read the count, which Bury deletes
 	var row identity.Record
 	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, again bool) error {
@@ -298,7 +301,11 @@ func (w writer) adjust(operation string, write func(context.Context) error) {
 
 func (w writer) reportDead(row identity.Record, res result) {
 	w.metrics.Dead.Add(context.WithoutCancel(w.ctx), 1, row.Key.Consumer)
-	if w.cfg.OnDead != nil {
+	switch {
+	case w.cfg.OnDead == nil:
+	case res.doubt != "":
+		res.line.Remedy += " The dead hook did not run, so check whether the message needs a compensation before you discard it."
+	default:
 		res.line.Remedy += " OnDead is set, so check its compensation before a replay."
 	}
 	res.line.Log(w.cfg.Logger, res.cause, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts}))

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -249,7 +250,7 @@ func (h *handling) complete(msg *message.Message) error {
 		return err
 	}
 	if err := h.store.Complete(h.ctx, h.key); err != nil {
-		return fmt.Errorf("inbox: complete: %w", err)
+		return fmt.Errorf("inbox: complete: %w", pipeline.AfterSuccess(err))
 	}
 	if h.joined {
 		h.countJoined(msg)
@@ -261,7 +262,7 @@ func (h *handling) complete(msg *message.Message) error {
 func beforeCommit(ctx context.Context, key inbox.Key) error {
 	if d := delivery.In(ctx); d != nil {
 		if call := d.BeforeCommit.Load(); call != nil {
-			return (*call)(ctx, key)
+			return pipeline.AfterSuccess((*call)(ctx, key))
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 )
 
 // ErrNoPublishTopic is returned if a handler returns messages but has no publish topic.
@@ -73,5 +74,5 @@ func stage(ctx context.Context, outbox Stager, produced []*message.Message) erro
 	if topic == "" {
 		return ErrNoPublishTopic
 	}
-	return outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
+	return pipeline.AfterSuccess(outbox.Stage(output.WithoutDelay(ctx), topic, produced...))
 }

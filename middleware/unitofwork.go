@@ -175,9 +175,10 @@ type txRunner struct {
 	asDelivered delivery.Snapshot
 
 	// These fields describe the latest call of once.
-	began    time.Time
-	tries    int
-	produced []*message.Message
+	began     time.Time
+	tries     int
+	succeeded bool // next has returned nil in the latest transaction
+	produced  []*message.Message
 
 	lost   int                         // see lostConnections
 	delays *backoff.ExponentialBackOff // allocated only during an outage
@@ -197,7 +198,11 @@ func (r *txRunner) once() error {
 		begin = txmark.Separate(r.ctx)
 	}
 	for waits := 0; ; waits++ {
+		r.succeeded = false
 		err := r.work.Do(begin, r.try, options...)
+		if r.succeeded {
+			err = pipeline.AfterSuccess(err)
+		}
 		if waits >= min(lockWaits, r.cfg.Retries) || !r.isLockTimeout(err) {
 			return err
 		}
@@ -221,6 +226,7 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 	}
 	r.msg.SetContext(ctx)
 	r.produced, err = r.next(r.msg)
+	r.succeeded = err == nil
 	return unlessNacked(r.msg, err)
 }
 

@@ -70,7 +70,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 			asDelivered.Restore(msg)
 		}
 	}()
-	ran := false
+	ran, returnedNil := false, false
 	err = u.work.Join(u.cfg.request(work, u.cfg.Consumer(msg)), with, func(ctx context.Context) error {
 		ran = true
 		if err := u.checkJoinedIsolation(ctx); err != nil {
@@ -79,8 +79,12 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		msg.SetContext(ctx)
 		var err error
 		produced, err = next(msg)
+		returnedNil = err == nil
 		return unlessNacked(msg, err)
 	})
+	if returnedNil {
+		err = pipeline.AfterSuccess(err)
+	}
 	switch {
 	case stop():
 		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w", deadlineError(ctx, ran, err), errRolledBack)

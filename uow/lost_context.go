@@ -7,6 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // lostContext returns the call site if a callback of Do or Join has replaced its context with ctx, and
@@ -52,7 +53,7 @@ func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err erro
 	err = introspect.CallInUnit(ctx, t.request != nil, fn)
 	returned = true
 	if refusal := t.refusal(before); refusal != nil && !errors.Is(err, refusal) {
-		return errors.Join(refusal, err)
+		return errors.Join(txmark.Unusable(refusal), err)
 	}
 	return err
 }

@@ -129,7 +129,7 @@ func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Ro
 // does not count.
 func (c stepped) failed(step int, err error) error {
 	if err != nil && step > 0 && !errors.As(err, new(repeated)) {
-		c.tx.half = fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err)
+		c.tx.half = txmark.Unusable(fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err))
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // Savepoint is a transaction that the application began inside a unit of work, or a nested Do.
@@ -49,7 +50,7 @@ var (
 	// ErrForeignWrite is the fault after a rollback that undid more than its own writes.
 	ErrForeignWrite = errors.New("uow: the unit of work must fail, because the rollback of a nested transaction also undid a write, message or transaction that was not part of it; " +
 		"roll back first, or use work.Do and pass its callback's context to all of them")
-	errLeftOpen = errors.New("uow: a transaction that was begun inside the unit of work is still open; commit it or roll it back before returning")
+	errLeftOpen = txmark.Unusable(errors.New("uow: a transaction that was begun inside the unit of work is still open; commit it or roll it back before returning"))
 )
 
 // rollbackTimeout limits a rollback, which must run even if its context is canceled.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // Session lets the users of a transaction take turns on its connection. It records a fault, which
@@ -39,11 +41,11 @@ var (
 	// ErrEnded is uow.ErrEnded.
 	ErrEnded = errors.New("uow: the transaction has already ended")
 	// ErrOpenRows is returned by a [Reader] whose rows the caller has not closed.
-	ErrOpenRows = errors.New("uow: the rows of a query are still open; close them before the next statement")
+	ErrOpenRows = txmark.Unusable(errors.New("uow: the rows of a query are still open; close them before the next statement"))
 
 	errLate = fmt.Errorf("%w; wait for all goroutines that use it before returning", ErrEnded)
 	// errConflict hides its cause, or a repository's retry loop would keep trying with the same snapshot.
-	errConflict = errors.New("uow: the unit of work must start again after a conflict with another transaction")
+	errConflict = txmark.Unusable(errors.New("uow: the unit of work must start again after a conflict with another transaction"))
 )
 
 func (s *Session) take(ctx context.Context) error {
@@ -137,7 +139,7 @@ func (s *Session) yield(ctx context.Context) error {
 // fail records a fault that a rollback to in removes, and returns err.
 func (s *Session) fail(err error, in *Savepoint) error {
 	if s.fault == nil {
-		s.fault, s.faultIn = err, in
+		s.fault, s.faultIn = txmark.Unusable(err), in
 	} else if in != s.faultIn {
 		s.faultIn = nil
 	}

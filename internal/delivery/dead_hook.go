@@ -3,6 +3,7 @@ package delivery
 import (
 	"context"
 	"database/sql"
+	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
@@ -42,3 +43,24 @@ type DeadHookError struct {
 }
 
 func (e DeadHookError) Error() string { return "the dead hook failed: " + e.Text }
+
+// An UncommittedError fails a run whose handler returned nil, but left its transaction aborted or unusable.
+// Such a handler has often found its work already done, so a compensation could undo a success.
+type UncommittedError struct{ Err error }
+
+func (e UncommittedError) Error() string { return e.Err.Error() }
+func (e UncommittedError) Unwrap() error { return e.Err }
+
+// A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
+type Doubt string
+
+// The doubts.
+const (
+	DoubtExpired     Doubt = "an expired lease does not show that the handler failed"
+	DoubtUncommitted Doubt = "the handler returned nil but left its transaction unusable"
+)
+
+// Explain adds d to the error of a dead message. It comes first, because a long error is truncated.
+func (d Doubt) Explain(cause error) error {
+	return fmt.Errorf("the dead hook did not run, because %s: %w", d, cause)
+}

@@ -5,6 +5,7 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -41,6 +42,9 @@ type Delivery struct {
 	Shortened atomic.Bool
 	// FailureLogged is set once a failure of the handler has been logged.
 	FailureLogged atomic.Bool
+	// Uncommitted is set if the latest failed run of the handler has ended in an [UncommittedError]. The application's
+	// middlewares can replace that error.
+	Uncommitted atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
@@ -483,6 +487,9 @@ func (d *Delivery) Leave(err error) {
 	if d.failedInside, d.passedInside = err != nil, err == nil; err != nil {
 		d.outcome, d.cause = Failed, err
 		d.PassedOn.Store(true) // a deduplicating middleware would drop the retry
+		if !inbox.Transient(err) {
+			d.Uncommitted.Store(errors.As(err, new(UncommittedError)))
+		}
 	} else if d.outcome != Duplicate {
 		d.outcome = Handled
 	}

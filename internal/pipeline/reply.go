@@ -20,17 +20,22 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 			return next(msg)
 		}
 		ctx, replies := delivery.WithErrorReplies(msg.Context())
+		succeeded := false
 		err = s.Work.Do(ctx, func(savepoint context.Context) error {
 			msg.SetContext(savepoint)
 			produced, err = next(msg)
 			if err == nil && replies.Any() {
 				return errCommandFailed
 			}
+			succeeded = err == nil
 			return err
 		})
 		msg.SetContext(ctx)
 		if errors.Is(err, errCommandFailed) {
 			return nil, replies.Stage(ctx, s.Replies)
+		}
+		if succeeded {
+			err = AfterSuccess(err)
 		}
 		return produced, err
 	}

@@ -1,6 +1,6 @@
 // Package txmark marks the contexts with which the library begins a transaction or runs a
 // statement. Package mysqluow uses the marks to distinguish these from the transactions of a
-// migration tool and the statements of the application.
+// migration tool and the statements of the application. It also marks the errors of an unusable transaction.
 package txmark
 
 import "context"

@@ -136,7 +136,7 @@ func (c *conn) end() (lost error) {
 
 // errReading reports that the caller left a result set open. The driver would misreport this as a
 // broken connection.
-var errReading = errors.New("mysqluow: cannot run a statement while the rows of another query are open; read them into a slice and close them first")
+var errReading = txmark.Unusable(errors.New("mysqluow: cannot run a statement while the rows of another query are open; read them into a slice and close them first"))
 
 // ready returns an error if query must not be sent, for example because the server has rolled back
 // the transaction. It also records whether query changes the isolation level, or shows that a unit

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // scoped runs statements in the transaction of a unit of work. If its scope is a savepoint from Begin, it
@@ -139,7 +140,7 @@ type enclosing struct{ pgx.Tx }
 // busy is an [ambient.Reader] that cannot free the connection early.
 type busy struct{ done atomic.Bool }
 
-var errBusy = errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement")
+var errBusy = txmark.Unusable(errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement"))
 
 func (b *busy) Yield(context.Context) error {
 	if !b.done.Load() {

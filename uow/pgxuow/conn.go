@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -71,7 +72,7 @@ func (o *own) Query(ctx context.Context, query string, args ...any) (uow.Rows, e
 }
 
 // errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
-var errOpenRows = errors.New("pgxuow: the handler left rows or batch results open; close them before the handler returns")
+var errOpenRows = txmark.Unusable(errors.New("pgxuow: the handler left rows or batch results open; close them before the handler returns"))
 
 func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.commit, errOpenRows) }
 

@@ -2,6 +2,8 @@ package lifecycle_test
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,12 +12,14 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -24,7 +28,8 @@ import (
 )
 
 // TestB17_CrashesMatchModel predicts which stored messages run, wait and become dead when processes
-// crash, shut down and fail. A crash is a claim whose lease expires.
+// crash, shut down and fail. A crash is a claim whose lease expires. Its cause is a message of another consumer,
+// so it says nothing about the model's messages.
 func TestB17_CrashesMatchModel(t *testing.T) {
 	for _, engine := range engines[1:] { // the memory store does not survive a crash
 		t.Run(engine, func(t *testing.T) {
@@ -40,21 +45,41 @@ func TestB17_CrashesMatchModel(t *testing.T) {
 				for range 2 {
 					m.step(t)
 				}
-				m.run(t, false)
+				if slices.ContainsFunc(m.open, func(r *crashRecord) bool { return r.dead }) {
+					m.replay(t)
+					m.run(t, runIgnored, runFails, runSucceeds)
+				}
+				m.run(t, runSucceeds)
 			})
-			counts.require(t, "crash", "crash before the start", "shutdown", "dead after crashes", "processed after crashes")
+			counts.require(t, "crash", "crash before the start", "shutdown", "dead after crashes", "processed after crashes",
+				"dead in an unusable transaction", "dropped after crashes", "hook after a replay")
 		})
 	}
 }
 
+// A runResult is the way in which the handler ends.
+type runResult string
+
+const (
+	runSucceeds runResult = "succeeds"
+	runFails    runResult = "fails"
+	runIgnored  runResult = "fails with an error that a middleware ignores"
+	runUnusable runResult = "returns nil in an unusable transaction"
+)
+
+var errIgnored = errors.New("already paid")
+
 type crashRecord struct {
 	id, key           string
 	attempts, expired int
+	lastError         string // a part of the last attempt's error
 	crashedLast, dead bool
+	onlyWaited        bool // a broker's message that has never failed
+	inDoubt           bool // its latest death was no failure of its handler
 }
 
 // crashMachine states that only the expired leases of started deliveries count as crashes, and never
-// as attempts.
+// as attempts. The dead hook commits once for a message that has died of its handler's error, and for no other.
 type crashMachine struct {
 	db          *database
 	counts      coverage
@@ -64,22 +89,27 @@ type crashMachine struct {
 	stored  int
 	open    []*crashRecord // in the order of their delivery, including the dead ones
 	effects []string
+	hooks   []string
 
-	mu        sync.Mutex
-	committed []string
+	mu                        sync.Mutex
+	committed, committedHooks []string
 }
 
 func (m *crashMachine) store(t *rapid.T) {
 	m.stored++
 	r := &crashRecord{id: fmt.Sprint("m", m.stored), key: pick(t, "", "k", "k")}
-	t.Logf("store %s with key %q", r.id, r.key)
+	r.onlyWaited = m.retries && oneIn(t, 2)
+	t.Logf("store %s with key %q (only waited: %t)", r.id, r.key, r.onlyWaited)
 	var err error
-	if m.open = append(m.open, r); m.retries {
-		r.attempts = 1
-		_, _, err = m.db.inbox.Postpone(t.Context(), inbox.Postponed{
-			Key: inbox.Key{Consumer: "billing", MessageID: r.id}, UUID: r.id, Topic: "orders", OrderingKey: r.key, Error: errInjected.Error(),
-		}, func(int) time.Duration { return time.Hour })
-	} else {
+	p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: r.id}, UUID: r.id, Topic: "orders", OrderingKey: r.key}
+	switch m.open = append(m.open, r); {
+	case r.onlyWaited:
+		paused := delivery.Details{Origin: rowformat.Origin{Broker: true}, Queueing: delivery.Queueing{Force: true}}
+		_, _, err = m.db.inbox.Behind(delivery.WithStoreOptions(t.Context(), paused), p)
+	case m.retries:
+		r.attempts, r.lastError, p.Error = 1, errInjected.Error(), errInjected.Error()
+		_, _, err = m.db.inbox.Postpone(t.Context(), p, func(int) time.Duration { return time.Hour })
+	default:
 		_, err = m.db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
 			Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(r.id, nil), OrderingKey: r.key},
 		})
@@ -102,7 +132,23 @@ func (m *crashMachine) step(t *rapid.T) {
 		m.counts["crash before the start"]++
 		m.claim(t)
 	}
-	m.run(t, true)
+	m.run(t, runFails, runUnusable, runIgnored, runUnusable, runFails)
+}
+
+// replay moves the dead messages to the end of the queue, and resets their counts.
+func (m *crashMachine) replay(t *rapid.T) {
+	t.Logf("replay")
+	_, err := m.db.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	var others, replayed []*crashRecord
+	for _, r := range m.open {
+		if r.dead {
+			replayed = append(replayed, &crashRecord{id: r.id, key: r.key, inDoubt: r.inDoubt})
+		} else {
+			others = append(others, r)
+		}
+	}
+	m.open = slices.Concat(others, replayed)
 }
 
 // claim leases all messages without starting them, and expires the leases.
@@ -167,20 +213,28 @@ func (m *crashMachine) crash(t *rapid.T) {
 // With several workers, messages that must run one at a time would back off for an hour.
 var crashSubscriber = inboxstore.SubscriberConfig{Workers: 1, Poll: poll, MinRetry: time.Hour, MaxRetry: 2 * time.Hour}
 
-// run delivers the due messages once.
-func (m *crashMachine) run(t *rapid.T, fails bool) {
-	t.Logf("run (fails: %t)", fails)
+// run delivers the due messages once, and draws the result of each from choices.
+func (m *crashMachine) run(t *rapid.T, choices ...runResult) {
+	results := map[string]runResult{}
+	for _, r := range m.open {
+		if results[r.id] = pick(t, choices...); r.onlyWaited && oneIn(t, 2) {
+			results[r.id] = runIgnored
+		}
+	}
+	t.Logf("run: %q", results)
 	m.makeDue(t)
 	blocked := map[string]bool{}
 	m.open = slices.DeleteFunc(m.open, func(r *crashRecord) (processed bool) {
-		switch {
+		switch result := results[r.id]; {
 		case r.dead, blocked[r.key]:
 		case m.maxAttempts > 0 && r.expired >= max(5, m.maxAttempts):
 			m.counts["dead after crashes"]++
-			r.dead, r.crashedLast = true, true
-		case fails:
-			r.attempts++
-			r.dead, r.crashedLast = r.attempts == m.maxAttempts, false
+			r.dead, r.crashedLast, r.inDoubt, r.onlyWaited = true, true, true, false
+		case result == runIgnored && r.onlyWaited:
+			m.counts["dropped after crashes"] += min(1, r.expired)
+			return true
+		case result != runSucceeds:
+			m.fail(r, result)
 			blocked[r.key] = r.key != "" && !r.dead
 		default:
 			m.counts["processed after crashes"] += min(1, r.expired)
@@ -188,26 +242,61 @@ func (m *crashMachine) run(t *rapid.T, fails bool) {
 		}
 		return processed
 	})
-	m.compare(t, fails)
+	m.compare(t, results)
+}
+
+func (m *crashMachine) fail(r *crashRecord, result runResult) {
+	r.attempts++
+	r.lastError = map[runResult]error{runFails: errInjected, runIgnored: errIgnored, runUnusable: uow.ErrEnded}[result].Error()
+	r.dead, r.crashedLast, r.onlyWaited = r.attempts == m.maxAttempts || result == runIgnored, false, false
+	switch {
+	case !r.dead:
+	case result == runUnusable:
+		m.counts["dead in an unusable transaction"]++
+		r.inDoubt = true
+	case !slices.Contains(m.hooks, r.id):
+		if r.inDoubt {
+			m.counts["hook after a replay"]++
+		}
+		m.hooks, r.inDoubt = append(m.hooks, r.id), false
+	}
+}
+
+// record appends id to list when the transaction of ctx commits.
+func (m *crashMachine) record(ctx context.Context, list *[]string, id string) error {
+	return uow.AfterCommit(ctx, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		*list = append(*list, id)
+	})
 }
 
 // compare runs a router until the system matches the model.
-func (m *crashMachine) compare(t *rapid.T, fails bool) {
+func (m *crashMachine) compare(t *rapid.T, results map[string]runResult) {
 	r, err := router.New(router.Config{
 		Inbox: m.db.inbox, Accepted: crashSubscriber,
 		Retry: router.Retry{Tries: 1, MaxAttempts: m.maxAttempts, Pauses: []time.Duration{time.Hour}},
+		OnDead: func(ctx context.Context, dead inbox.Dead) error {
+			return m.record(ctx, &m.committedHooks, dead.MessageID)
+		},
 	}, nil)
 	require.NoError(t, err)
 	r.AddConsumerHandler("billing", "orders", newBroker(), func(msg *message.Message) error {
-		if fails {
+		switch results[msg.UUID] {
+		case runFails:
 			return errInjected
+		case runIgnored:
+			return errIgnored
+		case runUnusable:
+			tx, err := uow.Tx[*sql.Tx](msg.Context())
+			if err != nil {
+				return err
+			}
+			return tx.Rollback()
+		default:
+			return m.record(msg.Context(), &m.committed, msg.UUID)
 		}
-		return uow.AfterCommit(msg.Context(), func() {
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			m.committed = append(m.committed, msg.UUID)
-		})
-	})
+	}).AddMiddleware(wm.NewIgnoreErrors([]error{errIgnored}).Middleware)
 	sys := newSystem(&config{}, m.db)
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	defer func() { require.NoError(t, sys.stop()) }()
@@ -223,28 +312,40 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 	var leased int
 	require.NoError(t, m.db.Get(&leased, "SELECT count(*) FROM inbox_stored WHERE state = 'leased'"))
 	require.Zero(t, leased)
-	crashed := 0
+	var open int
+	require.NoError(t, m.db.Get(&open, "SELECT count(*) FROM inbox_stored WHERE state <> 'processed'"))
+	require.Equal(t, len(m.open), open)
+	crashed := map[int]int{} // messages by their expired leases
 	for _, r := range m.open {
 		found, err := m.db.inbox.Find(ctx, inbox.Lookup{Consumer: "billing", MessageID: r.id})
 		require.NoError(t, err)
 		require.Len(t, found, 1, r.id)
 		require.Equal(t, r.dead, found[0].State == inbox.StateDead, "%s is %s", r.id, found[0].State)
-		if r.crashedLast {
-			crashed++
+		if r.dead {
+			require.Equal(t, r.inDoubt, strings.HasPrefix(found[0].LastError, "the dead hook did not run"), "%s: %s", r.id, found[0].LastError)
+		}
+		switch {
+		case r.onlyWaited:
+			require.Empty(t, found[0].LastError, r.id)
+		case r.crashedLast:
 			require.Contains(t, found[0].LastError, fmt.Sprintf("(expired leases: %d)", r.expired), r.id)
-		} else if r.attempts > 0 {
-			require.Contains(t, found[0].LastError, errInjected.Error(), r.id)
+		case r.attempts > 0:
+			require.Contains(t, found[0].LastError, r.lastError, r.id)
+		}
+		if r.crashedLast {
+			crashed[r.expired]++
 		}
 	}
-	failures, err := m.db.inbox.FailureGroups(ctx, inboxstore.DeadFilter{Error: "lease expired"})
-	require.NoError(t, err)
-	for _, group := range failures.Groups {
-		crashed -= group.Dead + group.Failing
+	total := 0
+	for leases, messages := range crashed {
+		total += messages
+		require.Equal(t, messages, m.countFailures(ctx, t, delivery.ExpiredLeasesError(leases).Error()), "with %d expired leases", leases)
 	}
-	require.Zero(t, crashed, "failures: %+v", failures)
+	require.Equal(t, total, m.countFailures(ctx, t, "lease expired"))
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	require.ElementsMatch(t, m.hooks, m.committedHooks, "dead hooks")
 	var all, keyed []string
 	for _, effect := range m.effects {
 		key, id, _ := strings.Cut(effect, ":")
@@ -254,4 +355,13 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 	}
 	require.ElementsMatch(t, all, m.committed)
 	require.True(t, slices.IsSortedFunc(keyed, func(a, b string) int { return slices.Index(m.committed, a) - slices.Index(m.committed, b) }), "%v", m.committed)
+}
+
+func (m *crashMachine) countFailures(ctx context.Context, t *assert.CollectT, text string) (n int) {
+	failures, err := m.db.inbox.FailureGroups(ctx, inboxstore.DeadFilter{Error: text})
+	require.NoError(t, err)
+	for _, group := range failures.Groups {
+		n += group.Dead + group.Failing
+	}
+	return n
 }

@@ -35,7 +35,8 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 	}
 	t.Parallel()
 	test := t.Name()
-	for name, wanted := range map[string]int{"accepted": 5, "slow neighbors": 5, "slow retries": 5, "ordered retries": 5, "crashing hook": 7} {
+	const wanted = 5
+	for _, name := range []string{"accepted", "slow neighbors", "slow retries", "ordered retries", "crashing hook"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := databases.Fresh(t, "sqlite")
@@ -148,7 +149,7 @@ func runUntilCrash(t *testing.T, dsn, name string) {
 		Inbox: db.inbox, Retry: router.Retry{MaxAttempts: 2, Pauses: []time.Duration{time.Hour}},
 		Accepted: inboxstore.SubscriberConfig{Lease: 500 * time.Millisecond, Poll: 20 * time.Millisecond, MinRetry: time.Millisecond},
 	}
-	if name == "crashing hook" {
+	if name == "crashing hook" { // a run of the hook would exceed the allowed crashes
 		cfg.OnDead = func(context.Context, inbox.Dead) error { os.Exit(crashCode); return nil }
 	}
 	r, err := router.New(cfg, nil)

@@ -2,6 +2,7 @@ package retries_test
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"strings"
 	"testing"
@@ -72,7 +73,7 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 		schema, topic := wmsql.DefaultPostgreSQLSchema{}, strings.ToLower(watermill.NewULID())
 		publisher, err := wmsql.NewPublisher(pool, wmsql.PublisherConfig{SchemaAdapter: schema, AutoInitializeSchema: true}, nil)
 		require.NoError(t, err)
-		require.NoError(t, publisher.Publish(topic, withPayload("a", "1"), withPayload("b", "2")))
+		require.NoError(t, publisher.Publish(topic, withPayload("a", "1"), withPayload("b", "2"), withPayload("aborts", "3")))
 		subscriber, err := wmsql.NewSubscriber(pool, wmsql.SubscriberConfig{
 			InitializeSchema: true, PollInterval: 10 * time.Millisecond, ResendInterval: time.Millisecond,
 			SchemaAdapter: schema, OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{},
@@ -80,6 +81,13 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 		require.NoError(t, err)
 
 		seen, h := a.recordAttempts(), &hook{}
+		fail := a.handler
+		a.handler = func(m *message.Message) error {
+			if m.UUID != "aborts" {
+				return fail(m)
+			}
+			return withTx(func(tx *sql.Tx) error { _, _ = tx.Exec("SELECT 1/0"); return nil })(m.Context(), inbox.Dead{})
+		}
 		a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 			attempt, err := middleware.Attempt(ctx)
 			h.down.Store(err != nil || attempt == 2)
@@ -88,10 +96,9 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 		a.cfg.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}}
 		a.sub = router.SubscriberConfig{Joiner: wmsqluow.Joiner}
 		a.consume(topic, subscriber)
-		a.await("the hooks", func() bool { return len(h.commits.all()) == 2 })
+		a.await("the hooks", func() bool { return len(h.commits.all()) >= 2 && len(a.dead()) == 3 })
 		a.stop()
 		require.ElementsMatch(t, strings.Fields("a1 a2 a3 b1 b2 b3"), seen.all())
-		require.ElementsMatch(t, []string{"1", "2"}, h.commits.all())
-		require.Len(t, a.dead(), 2)
+		require.ElementsMatch(t, []string{"1", "2"}, h.commits.all(), "a handler that returned nil gets no hook")
 	})
 }

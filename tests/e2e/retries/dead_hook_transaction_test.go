@@ -134,3 +134,18 @@ func TestB14_HookMessagesKeepTheirDetails(t *testing.T) {
 		require.True(t, a.log.Has("error", "Dead hook failed", outboxstore.ErrConflict.Error()))
 	}, "sqlite")
 }
+
+// The inbox subscriber marks the message as dead, after the chain has returned.
+func TestB14_SwallowedErrorOfAnUnusableTransactionRunsNoHook(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		h := &hook{}
+		chain, err := middleware.Chain(middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, OnDead: h.run})
+		require.NoError(t, err)
+		a.handler = func(m *message.Message) error { return withTx((*sql.Tx).Rollback)(m.Context(), inbox.Dead{}) }
+		a.startPlain("orders", "orders", append([]message.HandlerMiddleware{swallow}, chain...)...)
+		a.accept(msg("a"))
+		a.finish()
+		require.Contains(t, a.dead()[0].LastError, "the dead hook did not run")
+		require.Zero(t, h.calls.Load())
+	})
+}

@@ -1,0 +1,38 @@
+package pipeline
+
+import (
+	"errors"
+	"regexp"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// AfterSuccess returns err, the result of a step between a handler's success and the end of its commit. If the
+// transaction was already aborted or unusable, the result is a [delivery.UncommittedError]. An error that rejects the
+// handler's work, such as a deferred constraint or an invalid outgoing message, is returned unchanged.
+func AfterSuccess(err error) error {
+	if err == nil || !isUnusable(err) {
+		return err
+	}
+	return delivery.UncommittedError{Err: err}
+}
+
+func isUnusable(err error) bool {
+	const idleTimeout, transactionTimeout, terminated = "25P03", "25P04", "57P01"
+	var server interface{ SQLState() string }
+	if errors.As(err, &server) {
+		switch server.SQLState() {
+		case idleTimeout, transactionTimeout, terminated:
+			return true
+		}
+	}
+	return txmark.IsUnusable(err) || dialect.Aborted(err) || dialect.Connection(err) || unusableText.MatchString(err.Error()) ||
+		errors.Is(err, uow.ErrEnded) || errors.Is(err, uow.ErrRollbackOnly)
+}
+
+// unusableText matches the errors of lib/pq, pgx and SQLite that have no code of their own.
+var unusableText = regexp.MustCompile(`operation in a failed transaction|unexpected transaction status|already a query being processed|` +
+	`commit unexpectedly resulted in rollback|conn busy|conn closed|no transaction is active`)

@@ -1,0 +1,135 @@
+package ambient
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+const (
+	deadRows    = "inbox_stored WHERE state = 'dead'"
+	hookSkipped = "the dead hook did not run, because the handler returned nil"
+)
+
+// spoilers returns the ways in which a handler can leave its transaction unusable without noticing.
+func (f *fixture) spoilers(t *testing.T, db database) map[string]func(context.Context) {
+	all := map[string]func(context.Context){
+		"lost context":     func(context.Context) { _ = db.exec(context.Background(), insert("lost")) },
+		"open transaction": func(ctx context.Context) { _, _ = db.begin(ctx) },
+		"undone write": func(ctx context.Context) {
+			tx, err := db.begin(ctx)
+			assert.NoError(t, err)
+			assert.NoError(t, db.exec(ctx, insert("audit")))
+			_ = tx.rollback(ctx)
+		},
+		"rollback": func(ctx context.Context) {
+			conn, err := f.work.Conn(ctx)
+			assert.NoError(t, err)
+			_ = conn.Rollback(ctx)
+		},
+	}
+	if f.admin.Engine == "postgres" {
+		all["ignored error"] = func(ctx context.Context) { _ = db.exec(ctx, `INSERT INTO charges VALUES (NULL)`) }
+	}
+	return all
+}
+
+// refund is a dead hook that inserts the message's ID.
+func (d database) refund(ctx context.Context, dead inbox.Dead) error {
+	return d.exec(ctx, insert(dead.MessageID))
+}
+
+// quoteErrors is a middleware that hides the type of every error.
+func quoteErrors(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		if err != nil {
+			err = fmt.Errorf("billing: %s", err.Error())
+		}
+		return produced, err
+	}
+}
+
+func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"plain", "output", "batch handler"} {
+		t.Run(mode, func(t *testing.T) {
+			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
+				db, queue, store := f.open(t), fake.NewQueue(1, 8), inboxstore.New(f.work)
+				spoilers := f.spoilers(t, db)
+				ids := slices.Sorted(maps.Keys(spoilers))
+				var fails atomic.Bool
+				handler := func(msg *message.Message) (produced []*message.Message, err error) {
+					if spoilers[msg.UUID](msg.Context()); fails.Load() {
+						return nil, errInjected
+					}
+					if mode == "output" {
+						produced = append(produced, message.NewMessage(msg.UUID, nil))
+					}
+					return produced, nil
+				}
+				queue.Send(ids...)
+				log := f.serve(t, func(r *router.Router) {
+					subscriber := router.Configure(queue, router.SubscriberConfig{OnDead: db.refund})
+					switch mode {
+					case "plain":
+						r.AddConsumerHandler("billing", "orders", subscriber, func(msg *message.Message) error {
+							_, err := handler(msg)
+							return err
+						}).AddMiddleware(quoteErrors)
+					case "output":
+						r.AddHandler("billing", "orders", subscriber, "charged", nil, handler)
+					default:
+						r.AddBatchHandler("billing", "orders", subscriber, router.BatchConfig{MaxMessages: 1},
+							func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
+								return handler(batch[0])
+							})
+					}
+				})
+				f.await(t, log, deadRows, len(ids))
+				require.Empty(t, f.committed(t), log)
+				require.Equal(t, len(ids), f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
+				require.Eventually(t, func() bool { return strings.Count(log.String(), hookSkipped) >= len(ids) }, patience, tick)
+
+				fails.Store(true)
+				_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+				require.NoError(t, err)
+				f.await(t, log, deadRows, len(ids))
+				require.Equal(t, ids, f.committed(t), "a failure after a replay runs the hook")
+			})
+		})
+	}
+}
+
+func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
+	onDrivers(t, []string{"postgres", "pgx", "pgxpool"}, func(t *testing.T, f *fixture) {
+		db, queue := f.open(t), fake.NewQueue(1, 2)
+		queue.Send("deferred constraint", "invalid output")
+		log := f.serve(t, func(r *router.Router) {
+			subscriber := router.Configure(queue, router.SubscriberConfig{OnDead: db.refund})
+			r.AddHandler("billing", "orders", subscriber, "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
+				if msg.UUID == "invalid output" {
+					return message.Messages{message.NewMessage(strings.Repeat("x", inbox.MaxID+1), nil)}, nil
+				}
+				assert.NoError(t, db.exec(msg.Context(), `CREATE TABLE seats (n int UNIQUE INITIALLY DEFERRED)`))
+				assert.NoError(t, db.exec(msg.Context(), `INSERT INTO seats VALUES (1), (1)`))
+				return nil, nil
+			})
+		})
+		f.await(t, log, deadRows, 2)
+		require.Equal(t, []string{"deferred constraint", "invalid output"}, f.committed(t))
+	})
+}
