@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -79,13 +79,15 @@ const maxHold = 5 * time.Second
 // If the handler fails, the lease is released, so that a redelivery can run immediately.
 //
 // If the lease is lost, the handler's context is canceled, the second transaction is not committed,
-// and the middleware returns [inbox.ErrLeaseLost].
+// and the middleware returns [inbox.ErrLeaseLost]. A lease is lost if another delivery takes over, or if its
+// renewals fail for a whole lease duration. A wait for a busy but reachable database is no such failure.
+// [Attempts] makes a message back off if it keeps losing its lease.
 //
 // Another delivery that arrives during the lease is held for the rest of the lease, up to 5
 // seconds. It then fails with [inbox.ErrInFlight].
 //
 // A delivery after the lease has expired takes over the message with a new lease token. Neither
-// ErrInFlight nor ErrLeaseLost counts as an attempt. Another message with the same idempotency key
+// ErrInFlight nor ErrLeaseLost makes a message dead. Another message with the same idempotency key
 // is also nacked during the lease. Its redelivery is skipped if the first message has succeeded,
 // and handled otherwise.
 func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.HandlerMiddleware {
@@ -150,7 +152,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	stage := func(context.Context) error { return nil }
 	working, cancel := context.WithCancelCause(txmark.Remove(ctx))
 	defer cancel(nil)
-	stopRenewing := h.renew(working, cancel)
+	stopRenewing := h.renew(working, cancel) // also covers the wait for the second transaction
 	defer func() {
 		stopRenewing()
 		msg.SetContext(ctx)
@@ -176,7 +178,6 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	produced, err = next(msg)
 	err = unlessNacked(msg, err)
 	began = h.metrics.Handler.Since(ctx, began, h.key.Consumer)
-	stopRenewing()
 	topic := message.PublishTopicFromCtx(ctx)
 	switch {
 	case isPaused(err):
@@ -232,6 +233,9 @@ func (h *hold) refused(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
 	logLeaseLost.Log(h.cfg.Inbox.Logger,
 		fields(h.key).Add(watermill.LogFields{"lease": h.d.String()}))
+	if h.outage.Load() {
+		err = fmt.Errorf("%w: %w", errRenewalOutage, err)
+	}
 	return fmt.Errorf("%w (the handler had already started)", err)
 }
 
@@ -246,6 +250,7 @@ type hold struct {
 	d      time.Duration
 	lease  inbox.Lease
 	firsts *inbox.Firsts // why a duplicate is skipped
+	outage atomic.Bool   // the lease was lost because the database was unavailable
 }
 
 // releaseTimeout limits the time spent releasing the lease after a handler has failed.
@@ -355,48 +360,4 @@ func (h *hold) release(ctx context.Context) {
 	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
 		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
 	}
-}
-
-// renew extends the lease every quarter of its duration, until stop is called or ctx is canceled.
-// It calls cancel if the lease is lost, or if no renewal has succeeded for a whole lease duration.
-func (h *hold) renew(ctx context.Context, cancel context.CancelCauseFunc) (stop func()) {
-	if h.key.Claim != nil {
-		return func() {}
-	}
-	done := make(chan struct{})
-	var beating sync.WaitGroup
-	beating.Go(func() {
-		valid := time.Now() // start of the last successful renewal, on the monotonic clock
-		beat := time.NewTicker(max(h.d/4, time.Millisecond))
-		defer beat.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-ctx.Done():
-				return
-			case <-beat.C:
-			}
-			at := time.Now()
-			err := h.beat(ctx)
-			switch {
-			case err == nil:
-				valid = at
-			case errors.Is(err, inbox.ErrLeaseLost), time.Since(valid) >= h.d:
-				cancel(inbox.ErrLeaseLost)
-				return
-			}
-		}
-	})
-	return sync.OnceFunc(func() {
-		close(done)
-		beating.Wait()
-	})
-}
-
-// beat renews the lease once. The timeout keeps a slow renewal from delaying the next.
-func (h *hold) beat(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, max(h.d/4, 50*time.Millisecond))
-	defer cancel()
-	return h.work.Do(ctx, func(ctx context.Context) error { return h.store.RenewLease(ctx, h.key, h.lease, h.d) })
 }

@@ -3,6 +3,8 @@ package middleware_test
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -302,4 +304,68 @@ func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
 		require.False(t, inbox.Transient(err), "%v", err)
 		b.requireRows(t)
 	})
+}
+
+// Canceling the handler would only make its next run block the renewals again.
+func TestA15_HandlerThatBlocksItsRenewalsFinishes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		b.db.SetMaxOpenConns(1)
+		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+			return b.work.Do(msg.Context(), func(context.Context) error {
+				time.Sleep(3 * time.Minute)
+				return nil
+			})
+		})), "m1"))
+		b.requireRows(t, "m1 p")
+	})
+}
+
+// unreachable is a database that fails all calls with the result of fail, once that is set.
+type unreachable struct {
+	uow.Beginner
+	fail atomic.Pointer[func(context.Context) error]
+}
+
+func (u *unreachable) Ping(ctx context.Context) error {
+	if fail := u.fail.Load(); fail != nil {
+		return (*fail)(ctx)
+	}
+	return nil
+}
+
+func (u *unreachable) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+	if err := u.Ping(ctx); err != nil {
+		return nil, err
+	}
+	return u.Beginner.Begin(ctx, opts)
+}
+
+func TestA15_A19_OutageCancelsALeasedHandler(t *testing.T) {
+	for name, outage := range map[string]struct {
+		fail  func(context.Context) error
+		times int
+	}{
+		"rejected connections": {func(context.Context) error { return driver.ErrBadConn }, 3},
+		"no response":          {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t)
+				database := &unreachable{Beginner: uow.SQL(b.db)}
+				b.on(database)
+				handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+					database.fail.Store(&outage.fail)
+					defer database.fail.Store(nil)
+					<-msg.Context().Done()
+					return nil
+				}))
+				handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(handler)
+				for range outage.times {
+					require.ErrorIs(t, call(t, handler, "m1"), inbox.ErrLeaseLost)
+				}
+				require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
+			})
+		})
+	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
@@ -90,6 +91,7 @@ type outcomes struct {
 // The kinds are written separately. This cannot reorder the messages of an ordering key,
 // because a row that is still leased blocks the later rows of its key.
 func (s *session) flush(ctx context.Context) error {
+	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // renewals wait for s.writing
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	s.mu.Lock()
@@ -179,6 +181,7 @@ func (s *session) pending() bool {
 // yet. It skips a row whose publish call has exceeded PublishTimeout. Because that call may never
 // return, renew also releases the rows that must be published after that row.
 func (s *session) renew(ctx context.Context) error {
+	ctx = connpool.ForLease(ctx, s.f.cfg.Lease)
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	start := time.Now()

@@ -10,7 +10,7 @@ import (
 // acquires a connection. Either way, a failure to get a connection is reported here, before Do
 // calls its function.
 func (t *ownTx) begin(ctx context.Context) (Conn, error) {
-	opts := sql.TxOptions{Isolation: t.level, ReadOnly: t.options.readOnly}
+	opts := t.txOptions()
 	p, ok := t.work.beginner.(Pipeliner)
 	if !ok {
 		return t.work.beginner.Begin(ctx, opts)
@@ -21,6 +21,10 @@ func (t *ownTx) begin(ctx context.Context) (Conn, error) {
 	}
 	t.deferred = deferredConn{tx: &t.tx, ctx: ctx, reserved: reserved}
 	return &t.deferred, nil
+}
+
+func (t *ownTx) txOptions() sql.TxOptions {
+	return sql.TxOptions{Isolation: t.level, ReadOnly: t.options.readOnly}
 }
 
 // deferredConn is a transaction that sends BEGIN on first use. If that use is Query, as for the

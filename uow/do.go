@@ -145,6 +145,8 @@ type ownTx struct {
 	deferred deferredConn // used if the driver is a [Pipeliner]
 	inside   carrier      // the context of Do's function
 	late     overtime     // the context of the commit
+
+	overflowed bool // the connection is outside the pool
 }
 
 func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
@@ -163,6 +165,9 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 	open := false
 	defer func() {
 		defer t.slot.Release() // in case the transaction does not reach finish
+		if t.overflowed {
+			defer t.work.overflow.leave()
+		}
 		if open {
 			_ = t.session().Check(true)
 			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
@@ -193,7 +198,7 @@ func (t *ownTx) start(ctx context.Context) (err error) {
 		t.slot, plain = slot, slot.Context // a driver's hooks may pass their context to Do
 		t.request = slot
 	}
-	if t.conn, err = t.begin(plain); err != nil {
+	if t.conn, err = t.beginOrOverflow(plain); err != nil {
 		return w.notBegun(ctx, err)
 	}
 	t.slot.Began()

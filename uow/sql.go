@@ -23,13 +23,15 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 	begin := func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
 		return fromSQL(db.BeginTx(ctx, opts))
 	}
-	return newStdBeginner("*sql.DB", db, begin, func(ctx context.Context) (*watchedConn, error) {
+	b := newStdBeginner("*sql.DB", db, begin, func(ctx context.Context) (*watchedConn, error) {
 		conn, err := db.Conn(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return &watchedConn{Conn: conn}, nil
 	}, opts)
+	b.reopen = func(other *sql.DB) Beginner { return SQL(other, Unprepared()) }
+	return b
 }
 
 func fromSQL(tx *sql.Tx, err error) (*sql.Tx, any, error) { return tx, tx, err }
@@ -43,13 +45,19 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	begin := func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
 		return fromSQLX(db.BeginTxx(ctx, opts))
 	}
-	return newStdBeginner("*sqlx.DB", db.DB, begin, func(ctx context.Context) (*watchedConn, error) {
+	b := newStdBeginner("*sqlx.DB", db.DB, begin, func(ctx context.Context) (*watchedConn, error) {
 		conn, err := db.Connx(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return &watchedConn{Conn: conn.Conn, extended: conn}, nil
 	}, opts)
+	b.reopen = func(other *sql.DB) Beginner {
+		copied := *db
+		copied.DB = other
+		return SQLX(&copied, Unprepared())
+	}
+	return b
 }
 
 func fromSQLX(tx *sqlx.Tx, err error) (*sql.Tx, any, error) {
@@ -66,7 +74,8 @@ type stdBeginner struct {
 	db         *sql.DB
 	begin      beginFunc
 	checkOut   checkOutFunc
-	pool       *watchedPool // nil unless New has found the database to be PostgreSQL or MySQL
+	reopen     func(*sql.DB) Beginner // returns an adapter with the same transaction type for another pool
+	pool       *watchedPool           // nil unless New has found the database to be PostgreSQL or MySQL
 	unprepared bool
 	pgx        bool
 	plain      bool // MySQL: statements run unprepared, which is also safe for Look

@@ -197,11 +197,10 @@ func (p *watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error
 
 // withDirectConn calls use with a temporary connection outside the pool.
 func withDirectConn(ctx context.Context, pool *sql.DB, use func(*sql.Conn) error) error {
-	connector, err := introspect.Connector(pool)
+	db, err := openDirect(pool)
 	if err != nil {
 		return err
 	}
-	db := sql.OpenDB(struct{ driver.Connector }{connector}) // the struct hides Close, as in pingSQL
 	defer func() { _ = db.Close() }()
 	conn, err := db.Conn(ctx)
 	if err != nil {

@@ -22,8 +22,9 @@ type UnitOfWork struct {
 	fault     error
 	tables    *tables
 	gate      *connpool.Gate
-	warnings  string // the dialect's "warnings" query, or ""
-	steps     *steps // nil unless the dialect is stepwise
+	overflow  *overflow // may be nil
+	warnings  string    // the dialect's "warnings" query, or ""
+	steps     *steps    // nil unless the dialect is stepwise
 
 	isolationQuery    string // returns the level of the current transaction, or is ""
 	warnedOfIsolation *sync.Once
@@ -59,6 +60,7 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 			}
 		}
 	}
+	w.overflow = overflowOf(w.beginner)
 	w.notifierHolder = holdNotifier(w.beginner, d, false)
 	if d.Stepwise() {
 		w.steps = &steps{dialect: d}

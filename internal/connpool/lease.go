@@ -1,0 +1,27 @@
+package connpool
+
+import (
+	"context"
+	"time"
+)
+
+type leaseKey struct{}
+
+// maxLeaseWait leaves a write most of its timeout, even if the lease is long.
+const maxLeaseWait = 2 * time.Second
+
+// ForLease marks the transactions of ctx as those on which a lease of duration d depends. If the pool stays full,
+// they run on a connection outside it. The mark travels in the context, because the application can wrap a store.
+func ForLease(ctx context.Context, d time.Duration) context.Context {
+	return context.WithValue(ctx, leaseKey{}, min(d/8, maxLeaseWait))
+}
+
+// LeaseWait returns how long a transaction may wait for the pool. limited is false unless ctx comes from
+// [ForLease] and all connections are in use.
+func (g *Gate) LeaseWait(ctx context.Context) (wait time.Duration, limited bool) {
+	if wait, limited = ctx.Value(leaseKey{}).(time.Duration); !limited {
+		return 0, false
+	}
+	pool := g.stats()
+	return wait, pool.Size > 0 && pool.InUse >= pool.Size
+}

@@ -1,0 +1,118 @@
+package uow
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+// overflow is one connection outside the pool, which renews leases while the pool is full. Spare connections
+// cannot do that, because the application's own queries take them too. It is open only while it is in use.
+type overflow struct {
+	driver overflower
+
+	mu       sync.Mutex
+	users    int
+	beginner Beginner
+	close    func()
+}
+
+// overflower is implemented by the built-in driver adapters.
+type overflower interface {
+	// Overflow returns a new pool of one connection, with the settings of the adapter's pool. It does not connect.
+	Overflow() (_ Beginner, closePool func(), _ error)
+}
+
+// overflowOf returns nil for a custom adapter. It also does for SQLite, where a pool's limit often keeps
+// writers from competing for the lock.
+func overflowOf(b Beginner) *overflow {
+	adapter, ok := b.(overflower)
+	if std, isStd := b.(stdBeginner); !ok || isStd && std.pool == nil {
+		return nil
+	}
+	return &overflow{driver: adapter}
+}
+
+// begin waits for the connection. If it succeeds, the caller calls leave after the transaction.
+func (o *overflow) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) {
+	b, err := o.enter()
+	if err != nil {
+		return nil, err
+	}
+	conn, err := b.Begin(ctx, opts)
+	if err != nil {
+		o.leave()
+	}
+	return conn, err
+}
+
+func (o *overflow) enter() (_ Beginner, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.users == 0 {
+		if o.beginner, o.close, err = o.driver.Overflow(); err != nil {
+			return nil, err
+		}
+	}
+	o.users++
+	return o.beginner, nil
+}
+
+func (o *overflow) leave() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.users--; o.users == 0 {
+		o.close()
+	}
+}
+
+// beginOrOverflow is like begin, but limits the wait for a full pool if a lease depends on the transaction.
+func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
+	if t.slot != nil || t.work.overflow == nil {
+		return t.begin(ctx)
+	}
+	wait, limited := t.work.gate.LeaseWait(ctx)
+	if !limited {
+		return t.begin(ctx)
+	}
+	// The transaction's watch observes this context, so it is canceled only by the timer or with ctx.
+	waiting, cancel := context.WithCancel(ctx)
+	defer time.AfterFunc(wait, cancel).Stop()
+	conn, err := t.work.beginner.Begin(waiting, t.txOptions())
+	if err == nil || waiting.Err() == nil || ctx.Err() != nil {
+		return conn, err
+	}
+	if conn, err = t.work.overflow.begin(ctx, t.txOptions()); err != nil {
+		return t.begin(ctx) // the server may be at its connection limit
+	}
+	t.overflowed = true
+	return conn, nil
+}
+
+// Overflow implements overflower.
+func (b stdBeginner) Overflow() (Beginner, func(), error) {
+	db, err := openDirect(b.db)
+	if err != nil {
+		return nil, nil, err
+	}
+	db.SetMaxOpenConns(1)
+	single, server := b.reopen(db).(stdBeginner), halfopen.Postgres
+	if b.plain {
+		single, server = single.direct(), halfopen.MySQL
+	}
+	return single.watched(server), func() { _ = db.Close() }, nil
+}
+
+// openDirect returns a second pool with the connector of pool, which is a *sql.DB.
+func openDirect(pool any) (*sql.DB, error) {
+	connector, err := introspect.Connector(pool)
+	if err != nil {
+		return nil, err
+	}
+	return sql.OpenDB(struct{ driver.Connector }{connector}), nil // hides the connector's Close, which DB.Close would call
+}
