@@ -50,6 +50,7 @@ const (
 	dropped                       // a middleware has acked a message that it passed on earlier; see errDropped
 	reused                        // another payload has taken the message's ID
 	hookFailed                    // the dead hook has failed
+	leaseLost                     // a leased handler has lost its lease while the database was available
 	unfinished                    // the message must run again, and no broker or row holds it
 )
 
@@ -144,6 +145,8 @@ func decide(p policy, f failure) disposition {
 		return f.dead(deadReusedLine(), noCount, skipHook)
 	case f.kind == hookFailed:
 		return backOff(disposition{count: countAttempt, queue: f.mayQueue(p.Aside || f.source != fromBroker), wait: p.unlimitedBackoff(f.attempts), jitter: around})
+	case f.kind == leaseLost:
+		return decideLostLease(p, f)
 	case f.kind == unfinished:
 		return backOff(disposition{queue: true, wait: p.unlimitedBackoff(1), jitter: around})
 	case f.kind == invalid, unusable(f.cause), f.badID && !inbox.Transient(f.cause):
@@ -215,6 +218,24 @@ func decideTransient(p policy, f failure) (d disposition) {
 		d.wait = 0
 	}
 	return d
+}
+
+// decideLostLease makes a message back off from its second lost lease, because each run repeats its remote calls.
+// f.counted is set, so the store records the error without increasing the count. A new record starts at one attempt.
+func decideLostLease(p policy, f failure) disposition {
+	if f.nacks < 2 {
+		return disposition{action: nack}
+	}
+	d := disposition{count: countAttempt, wait: p.unlimitedBackoff(f.nacks - 1), jitter: around}
+	if p.CountBeforeStart && p.MaxAttempts == 1 { // the next delivery would take the record for a crash
+		d.count = noCount
+	}
+	// An accepted message has lost the lease on its row, so this delivery cannot reschedule it.
+	d.queue = f.source != fromAccept && f.mayQueue(p.Aside || f.source != fromBroker)
+	if !d.queue && f.source != fromBroker {
+		return d
+	}
+	return backOff(d)
 }
 
 // backOff chooses where a message waits out d.wait.

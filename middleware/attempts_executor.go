@@ -264,6 +264,9 @@ func (e *executor) afterTransient(f failure) error {
 		skip(e.msg, e.metrics, key, nil, e.cfg.Logger)
 		return nil
 	}
+	if errors.Is(f.cause, inbox.ErrLeaseLost) && !errors.Is(f.cause, errRenewalOutage) && !f.badKey && e.ctx.Err() == nil {
+		return e.afterLostLease(f)
+	}
 	if d.wait > 0 {
 		e.nacks.set(key, f.nacks)
 	}
@@ -275,6 +278,19 @@ func (e *executor) afterTransient(f failure) error {
 		return err
 	}
 	return e.carryOut(result{failure: f, disposition: d})
+}
+
+// afterLostLease carries out [decideLostLease]. If the write fails, the next delivery waits out the backoff.
+func (e *executor) afterLostLease(f failure) error {
+	e.nacks.set(e.record.Key, f.nacks)
+	f.kind, f.counted = leaseLost, true
+	d := decide(e.policy, f)
+	if d.wait > 0 {
+		if res, err := e.writer.write(e.names.Failed(e.ctx), f); err == nil {
+			return e.carryOut(res)
+		}
+	}
+	return e.carryOut(result{failure: f, disposition: disposition{action: nack, wait: d.wait}})
 }
 
 // isProcessed reports whether the transient error cause has followed a run that processed or skipped the message. A

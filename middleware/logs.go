@@ -174,7 +174,7 @@ var (
 		Event:   "handler_lease_lost",
 		Message: "WARNING: lease lost while the handler was running",
 		Detail:  "The lease, which reserves the message for this delivery, has expired or was taken over. This delivery does not mark the message as processed, and its outgoing messages are discarded. Another delivery handles the message, so the handler's other effects can happen twice.",
-		Remedy:  "Raise Lease, or find out why the process or the database stalled.",
+		Remedy:  "Raise Lease, or find out why the process or the database stalled. Behind a pooler, check that it has a free connection for renewals.",
 	}
 	logLeaseNotReleased = logline.Error{
 		Event:   "handler_lease_release_failed",
