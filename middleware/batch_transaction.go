@@ -55,7 +55,7 @@ func (b *batcher) together(batch []*member) (left []*member) {
 		return append(others, failed...)
 	}
 	restore(batch)
-	logBatchRolledBack.LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
+	withDeadlockRemedy(logBatchRolledBack, err).LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
 		"consumer": batch[0].key.Consumer, "messages": len(batch), "cause": inbox.Clean(err.Error(), shortErrorLength),
 	})
 	return batch

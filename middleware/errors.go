@@ -9,9 +9,11 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -141,3 +143,13 @@ type shortError struct{ error }
 
 func (e shortError) Error() string { return inbox.Clean(e.error.Error(), shortErrorLength) }
 func (e shortError) Unwrap() error { return e.error }
+
+// withDeadlockRemedy replaces the remedy of line if err is a deadlock.
+func withDeadlockRemedy(line logline.Info, err error) logline.Info {
+	const postgres, mysql = "40P01", 1213
+	var server interface{ SQLState() string }
+	if errors.As(err, &server) && server.SQLState() == postgres || dialect.MySQLNumber(err) == mysql {
+		line.Remedy = "If this deadlock repeats, make all handlers lock rows in a fixed order, for example by ID. A handler holds its row locks until its transaction ends."
+	}
+	return line
+}

@@ -131,7 +131,7 @@ var (
 		Detail:  "The message stays unacked and is retried until the tables exist.",
 		Remedy:  "Run the migrations. With SQLite, use a file: an in-memory database is separate for each connection.",
 	}
-	// A deadlock is one possible cause.
+	// The field "error" has the database's error. After a deadlock, the remedy is to lock rows in a fixed order.
 	logTransactionConflict = logline.Info{
 		Event:   "transaction_conflict",
 		Message: "The transaction met another one and is tried again",

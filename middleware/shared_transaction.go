@@ -375,7 +375,7 @@ func (t *sharedTx) logRolledBack(line logline.Info, err error) {
 	if len(ids) > 0 {
 		fields["message_uuid"] = strings.Join(ids, ", ")
 	}
-	line.LogRepeating(t.cfg.Inbox.Logger, err, fields)
+	withDeadlockRemedy(line, err).LogRepeating(t.cfg.Inbox.Logger, err, fields)
 }
 
 // errOutputTogether marks a failure to insert the output of a shared transaction together. It does

@@ -177,7 +177,8 @@ type txRunner struct {
 	// These fields describe the latest call of once.
 	began     time.Time
 	tries     int
-	succeeded bool // next has returned nil in the latest transaction
+	succeeded bool  // next has returned nil in the latest transaction
+	conflict  error // ended the previous transaction
 	produced  []*message.Message
 
 	lost   int                         // see lostConnections
@@ -191,21 +192,32 @@ func (r *txRunner) once() error {
 	defer r.msg.SetContext(r.ctx)
 	r.began, r.tries = time.Now(), 0
 	var begin context.Context
-	options := []uow.Option{uow.Retry(r.cfg.Retries)}
+	var options []uow.Option
 	if r.runsHandler {
-		begin, options = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg)), r.cfg.options(options...)
+		begin, options = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg)), r.cfg.options()
 	} else {
 		begin = txmark.Separate(r.ctx)
 	}
-	for waits := 0; ; waits++ {
+	for conflicts, waits := 0, 0; ; { // uow.Retry would not reveal the error of a commit
 		r.succeeded = false
 		err := r.work.Do(begin, r.try, options...)
 		if r.succeeded {
 			err = pipeline.AfterSuccess(err)
 		}
-		if waits >= min(lockWaits, r.cfg.Retries) || !r.isLockTimeout(err) {
+		switch {
+		case err == nil:
+			return nil
+		case conflicts < r.cfg.Retries && r.work.Class(err) == dialect.Retryable:
+			if !timeutil.AfterConflict(r.ctx, conflicts) {
+				return errors.Join(r.ctx.Err(), err)
+			}
+			conflicts++
+		case waits < min(lockWaits, r.cfg.Retries) && r.isLockTimeout(err):
+			conflicts, waits = 0, waits+1
+		default:
 			return err
 		}
+		r.conflict = err
 	}
 }
 
@@ -232,9 +244,11 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 
 func (r *txRunner) prepareRerun() {
 	r.asDelivered.Restore(r.msg)
-	if r.tries == 2 {
-		logTransactionConflict.LogRepeating(r.cfg.Logger, nil, r.fields(r.msg))
+	if r.tries > 2 {
+		return
 	}
+	fields := r.fields(r.msg).Add(watermill.LogFields{"error": inbox.Clean(r.conflict.Error(), shortErrorLength)})
+	withDeadlockRemedy(logTransactionConflict, r.conflict).LogRepeating(r.cfg.Logger, r.conflict, fields)
 }
 
 // awaitRetry handles err, the failure of once. If the database was unavailable, it waits for the backoff

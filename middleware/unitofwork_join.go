@@ -204,7 +204,7 @@ func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, c
 	_ = with.Abandon() // fails only if the transaction has already ended
 	fields := u.fields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
 	if ran {
-		logJoinedRolledBack.LogRepeating(u.cfg.Logger, cause, fields)
+		withDeadlockRemedy(logJoinedRolledBack, cause).LogRepeating(u.cfg.Logger, cause, fields)
 	} else {
 		logJoinedNotHandled.Log(u.cfg.Logger, fields)
 	}

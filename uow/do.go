@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -45,7 +44,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 		if !t.options.readOnly {
 			w.renewIfReadOnly(ctx, err)
 		}
-		if try >= t.options.retries || w.Class(err) != dialect.Retryable || !backOff(ctx, try) {
+		if try >= t.options.retries || w.Class(err) != dialect.Retryable || !timeutil.AfterConflict(ctx, try) {
 			return because(ctx, err)
 		}
 	}
@@ -289,12 +288,4 @@ func (t *tx) settle(ctx context.Context, cause error) error {
 		return cause
 	}
 	return errors.Join(cause, fmt.Errorf("%w (it was rolled back)", errEndedInside))
-}
-
-// backOff sleeps before a retry and returns false if ctx is canceled first. The backoff doubles from
-// 10 ms to 1 s. The actual delay is a random 50–100% of that, so that conflicting transactions do
-// not retry in lockstep.
-func backOff(ctx context.Context, try int) bool {
-	delay := min(10*time.Millisecond<<min(try, 10), time.Second)
-	return timeutil.Sleep(ctx, delay/2+rand.N(delay/2))
 }

@@ -2,6 +2,7 @@ package timeutil
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 )
 
@@ -23,3 +24,11 @@ func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) boo
 // Throttle sleeps for the time elapsed since began.
 // SQLite has a single writer, so a purge without pauses between its chunks would starve other writers.
 func Throttle(ctx context.Context, began time.Time) { Sleep(ctx, time.Since(began)) }
+
+// AfterConflict sleeps before a retry and returns false if ctx is canceled first. The backoff doubles from
+// 10 ms to 1 s. The actual delay is a random 50–100% of that, so that conflicting transactions do
+// not retry in lockstep.
+func AfterConflict(ctx context.Context, try int) bool {
+	delay := min(10*time.Millisecond<<min(try, 10), time.Second)
+	return Sleep(ctx, delay/2+rand.N(delay/2))
+}

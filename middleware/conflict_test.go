@@ -1,0 +1,45 @@
+package middleware_test
+
+import (
+	"context"
+	"database/sql"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+type deadlockError struct{}
+
+func (deadlockError) Error() string    { return "deadlock detected" }
+func (deadlockError) SQLState() string { return "40P01" }
+
+// firstCommitFails is a driver adapter and its transaction.
+type firstCommitFails struct {
+	uow.Beginner
+	uow.Conn
+	err error
+}
+
+func (*firstCommitFails) Validate() error { return nil }
+
+func (f *firstCommitFails) Begin(context.Context, sql.TxOptions) (uow.Conn, error) { return f, nil }
+
+func (f *firstCommitFails) Commit(context.Context) (err error) {
+	err, f.err = f.err, nil
+	return err
+}
+
+func TestA7_ConflictIsLoggedWithItsCause(t *testing.T) {
+	b := newBench(t)
+	for cause, lockOrder := range map[error]bool{deadlockError{}: true, serializationFailure{}: false} {
+		work := uow.New(&firstCommitFails{err: cause}, dialect.Postgres)
+		require.NoError(t, call(t, middleware.UnitOfWork(work, b.uowCfg)(nothing(func(*message.Message) error { return nil })), "m1"))
+		require.True(t, b.log.Has("info", "transaction_conflict", cause.Error()), b.log)
+		require.Equal(t, lockOrder, b.log.Has("info", "transaction_conflict", cause.Error(), "fixed order"), b.log)
+	}
+}
