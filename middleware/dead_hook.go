@@ -9,6 +9,10 @@ import (
 // DeadHook is a function that runs in the transaction that marks an inbox message as dead. Use it
 // to compensate for the message, for example by publishing a refund through the outbox.
 //
+// "Dead" means that the library has stopped trying. A remote call may have succeeded, or another message
+// may have done the work, so check the business state first. Not every dead message runs the hook;
+// "When the hook runs" in docs/retries.md lists the cases.
+//
 // ctx carries that transaction, also for leased and joined handlers. It has the values of the
 // delivery's context, but not those that the application's middlewares add. It expires 30 seconds
 // after the transaction is requested. dead has copies of the payload and metadata that are stored.
@@ -35,10 +39,8 @@ import (
 // and is nacked at the hold limit. A retry skips the handler if the message has no valid ID, or has
 // exhausted its attempts under CountBeforeStart.
 //
-// The hook does not run if an operator gives up on the message, if its stored row cannot be
-// decoded, or if it goes from its broker to a dead-letter topic or exchange. It requires a store of
-// package inboxstore. A wrapper must pass the context of Bury on to that store, and the router warns
-// at startup if it cannot unwrap the store. Giving up lets an operator bypass a failing hook.
+// The hook requires a store of package inboxstore. A wrapper must pass the context of Bury on to that
+// store, and the router warns at startup if it cannot unwrap the store.
 //
 // A duplicate of a processed message does not become dead, so it runs no hook. The same applies to a
 // delivery that has lost its lease. A message whose error says that it may already have been processed

@@ -233,10 +233,10 @@ type Config struct {
 	//
 	// A shared transaction, a batch and a dead hook each count as one transaction. Leased mode, joined
 	// transactions and your own calls of Do do not count. A leased handler needs a connection briefly
-	// for each step of its lease, and a joined handler needs a second one to record a failure.
+	// to take and end its lease, and a joined handler needs a second one to record a failure.
 	//
-	// A free connection goes to a dead hook, or else to the waiting consumer that holds the fewest. A
-	// consumer's messages wait in the order of their arrival, and the wait is not an attempt. A graceful
+	// A free connection goes to the waiting consumer that holds the fewest. A consumer's dead hooks go
+	// first, and its messages wait in the order of their arrival. The wait is not an attempt. A graceful
 	// shutdown handles waiting messages until CloseTimeout.
 	//
 	// Once two consumers have used the pool, the last transaction within the limit is reserved for a
