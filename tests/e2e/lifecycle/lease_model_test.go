@@ -1,0 +1,104 @@
+package lifecycle_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
+)
+
+const runLosesLease runResult = "loses its lease"
+
+// TestA15_LostLeasesMatchModel states that only a handler's failure makes a message dead and runs the hook.
+// Repeated lost leases count as the first attempt, and never as another.
+func TestA15_LostLeasesMatchModel(t *testing.T) {
+	t.Parallel()
+	db, counts := openDatabase(t, "sqlite"), coverage{}
+	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
+		require.NoError(t, db.clear())
+		retry := router.Retry{
+			Tries: 1, MaxAttempts: pick(t, 2, 3), Pauses: []time.Duration{time.Millisecond},
+			Aside: pick(t, router.On, router.Off), CountBeforeStart: oneIn(t, 2),
+		}
+		var script []runResult
+		var want []string
+		attempts, losses, state := 0, 0, inbox.StateFailing
+		for state == inbox.StateFailing {
+			result := runSucceeds
+			if len(script) < 4 {
+				result = pick(t, runLosesLease, runLosesLease, runFails)
+			}
+			script, want = append(script, result), append(want, fmt.Sprint("attempt ", attempts+1))
+			switch result {
+			case runLosesLease:
+				if losses++; losses > 1 {
+					counts["backoff"]++
+					attempts = max(1, attempts)
+				}
+			case runFails:
+				if attempts++; attempts == retry.MaxAttempts {
+					state, want = inbox.StateDead, append(want, "hook")
+				}
+			default:
+				state = inbox.StateHandled
+			}
+		}
+		counts[string(state)]++
+		t.Logf("%+v: %q", retry, script)
+		require.Equal(t, want, runLeased(t, db, retry, script, state))
+	})
+	counts.require(t, "backoff", string(inbox.StateDead), string(inbox.StateHandled))
+}
+
+// runLeased handles a message until it has the given state, and returns the calls of its handler and hook.
+func runLeased(t *rapid.T, db *database, retry router.Retry, script []runResult, state inbox.State) (calls []string) {
+	var mu sync.Mutex
+	record := func(call string) runResult {
+		mu.Lock()
+		defer mu.Unlock()
+		calls = append(calls, call)
+		return script[min(len(calls), len(script))-1]
+	}
+	r, err := router.New(router.Config{
+		Inbox: db.inbox, Retry: retry, Accepted: inboxstore.SubscriberConfig{Poll: poll, MinRetry: time.Millisecond},
+		OnDead: func(context.Context, inbox.Dead) error { record("hook"); return nil },
+	}, testlog.New())
+	require.NoError(t, err)
+	queue := fake.NewQueue(1, 1)
+	queue.Send("m")
+	r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
+		attempt, err := middleware.Attempt(msg.Context())
+		switch result := record(fmt.Sprint("attempt ", attempt)); {
+		case err != nil:
+		case result == runLosesLease:
+			_, err = db.Exec("DELETE FROM inbox_messages")
+		case result == runFails:
+			err = errInjected
+		}
+		return err
+	})
+	sys, ctx := newSystem(&config{}, db), t.Context()
+	require.NoError(t, sys.launch(r.Run, r.Running()))
+	assert.EventuallyWithT(t, func(t *assert.CollectT) {
+		found, err := db.inbox.Find(ctx, inbox.Lookup{Consumer: "billing", MessageID: "m"})
+		require.NoError(t, err)
+		require.Len(t, found, 1)
+		require.Equal(t, state, found[0].State)
+	}, *timeout, 5*time.Millisecond)
+	require.NoError(t, sys.stop())
+	return calls
+}
