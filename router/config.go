@@ -235,8 +235,8 @@ type Config struct {
 	// transactions and your own calls of Do do not count. A leased handler needs a connection briefly
 	// to take and end its lease, and a joined handler needs a second one to record a failure.
 	//
-	// A free connection goes to the waiting consumer that holds the fewest. A consumer's dead hooks go
-	// first, and its messages wait in the order of their arrival. The wait is not an attempt. A graceful
+	// A free connection goes to the waiting consumer that holds the fewest. Among equals, a dead hook
+	// goes first, and messages wait in the order of their arrival. The wait is not an attempt. A graceful
 	// shutdown handles waiting messages until CloseTimeout.
 	//
 	// Once two consumers have used the pool, the last transaction within the limit is reserved for a

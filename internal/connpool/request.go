@@ -17,7 +17,7 @@ type Request struct {
 	// Spare is the number of connections to leave free. Zero selects a tenth of the pool, and at
 	// least one. A negative value exempts the transaction from the limit.
 	Spare int
-	// Urgent places the request before the waiting requests of its consumer.
+	// Urgent makes the request count as the oldest. It does not increase its consumer's share.
 	Urgent bool
 	// Members holds the contexts of the messages, if several share the transaction. The wait for a
 	// slot ends when any of them is canceled.

@@ -11,7 +11,7 @@ import (
 //   - Once a second consumer has used the pool, the last slot goes only to a consumer that holds none.
 //   - If one consumer took all slots before that, another can borrow a spare connection; see mayBorrow.
 //
-// A [Request.Urgent] overtakes only the requests of its own consumer.
+// A [Request.Urgent] counts as the oldest request.
 type shares struct {
 	slots int            // held by all consumers
 	held  map[string]int // by consumer, without zeros
@@ -79,6 +79,7 @@ func (s *shares) enqueue(r *Request) {
 	s.arrivals++
 	r.arrival, r.queued = s.arrivals, queue.PushBack(r)
 	if r.Urgent {
+		r.arrival = 0
 		queue.MoveToFront(r.queued)
 	}
 }

@@ -63,6 +63,16 @@ func TestA30_UrgentRequestStaysWithinItsShare(t *testing.T) {
 	})
 }
 
+func TestA30_UrgentRequestDoesNotWaitForAnotherConsumersBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(2)
+		mail := p.ask(t, "mail", 2)
+		hook := p.request(t, &Request{Context: t.Context(), Consumer: "billing", Urgent: true})
+		mail[0].Release()
+		requireAdmitted(t, "-y", mail[1], hook)
+	})
+}
+
 func TestA30_NewConsumerBorrowsASpareConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool(20)
