@@ -111,6 +111,7 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.backoffs.ends.Limit = maxBackoffs
 	// A broker redelivers failed messages in the same order.
 	a.backoffs.ends.EvictRandom, a.nacks.counts.EvictRandom, a.unacked.counts.EvictRandom = true, true, true
+	a.lostLeases.counts.EvictRandom = true
 	a.retryQueue, _ = unwrap.As[Postponer](store)
 	a.inbox, _ = unwrap.As[InboxStore](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
@@ -154,6 +155,7 @@ type attemptsStage struct {
 	backoffs   backoffs
 	unacked    failureCounts
 	nacks      failureCounts // the uncounted failures that handlers have caused
+	lostLeases failureCounts
 	unfinished timedDeliveries
 	overdue    overdueMessages
 	summaries  delivery.Summaries

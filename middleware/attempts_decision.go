@@ -24,6 +24,8 @@ type failure struct {
 	counted bool
 	// nacks is the number of uncounted failures that the handler has caused, including this failure.
 	nacks int
+	// lostLeases is the number of leases that the message has lost in this process, including this failure.
+	lostLeases int
 
 	badID     bool // the message ID is missing or cannot be stored
 	badKey    bool // the ID or another field of the key is invalid, so the store rejects every write
@@ -223,10 +225,10 @@ func decideTransient(p policy, f failure) (d disposition) {
 // decideLostLease makes a message back off from its second lost lease, because each run repeats its remote calls.
 // f.counted is set, so the store records the error without increasing the count. A new record starts at one attempt.
 func decideLostLease(p policy, f failure) disposition {
-	if f.nacks < 2 {
+	if f.lostLeases < 2 {
 		return disposition{action: nack}
 	}
-	d := disposition{count: countAttempt, wait: p.unlimitedBackoff(f.nacks - 1), jitter: around}
+	d := disposition{count: countAttempt, wait: p.unlimitedBackoff(f.lostLeases - 1), jitter: around}
 	if p.CountBeforeStart && p.MaxAttempts == 1 { // the next delivery would take the record for a crash
 		d.count = noCount
 	}

@@ -104,15 +104,15 @@ func TestB6_Decide(t *testing.T) {
 			disposition{action: retryLater, queue: true, wait: time.Second, jitter: around}},
 
 		// Lost leases. They are marked as counted, so the store only records their error.
-		{"the first lost lease is nacked", aside, failure{kind: leaseLost, nacks: 1, counted: true},
+		{"the first lost lease is nacked", aside, failure{kind: leaseLost, lostLeases: 1, counted: true},
 			disposition{action: nack}},
-		{"the second is recorded, and backs off", aside, failure{kind: leaseLost, nacks: 2, counted: true},
+		{"the second is recorded, and backs off", aside, failure{kind: leaseLost, lostLeases: 2, counted: true},
 			disposition{action: retryLater, count: countAttempt, queue: true, wait: time.Second, jitter: around}},
-		{"lost leases make no message dead", held, failure{kind: leaseLost, nacks: 100, attempts: 3, counted: true},
+		{"lost leases make no message dead", held, failure{kind: leaseLost, lostLeases: 100, attempts: 3, counted: true},
 			disposition{action: holdUnacked, count: countAttempt, wait: 5 * time.Minute, jitter: around}},
-		{"an accepted message waits in its next delivery", aside, failure{kind: leaseLost, nacks: 3, counted: true, source: fromAccept},
+		{"an accepted message waits in its next delivery", aside, failure{kind: leaseLost, lostLeases: 3, counted: true, source: fromAccept},
 			disposition{action: nack, count: countAttempt, wait: time.Minute, jitter: around}},
-		{"a record must not use up the only attempt of CountBeforeStart", RetryPolicy{MaxAttempts: 1, CountBeforeStart: true}, failure{kind: leaseLost, nacks: 2, counted: true},
+		{"a record must not use up the only attempt of CountBeforeStart", RetryPolicy{MaxAttempts: 1, CountBeforeStart: true}, failure{kind: leaseLost, lostLeases: 2, counted: true},
 			disposition{action: holdUnacked, wait: time.Second, jitter: around}},
 
 		// Messages that are dead without further attempts.

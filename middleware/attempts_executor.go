@@ -282,8 +282,8 @@ func (e *executor) afterTransient(f failure) error {
 
 // afterLostLease carries out [decideLostLease]. If the write fails, the next delivery waits out the backoff.
 func (e *executor) afterLostLease(f failure) error {
-	e.nacks.set(e.record.Key, f.nacks)
-	f.kind, f.counted = leaseLost, true
+	f.kind, f.counted, f.lostLeases = leaseLost, true, e.lostLeases.get(e.record.Key)+1
+	e.lostLeases.set(e.record.Key, f.lostLeases)
 	d := decide(e.policy, f)
 	if d.wait > 0 {
 		if res, err := e.writer.write(e.names.Failed(e.ctx), f); err == nil {
@@ -447,6 +447,7 @@ func (e *executor) finish(err error) error {
 	d := e.record.Delivery
 	if outcome, _ := d.Outcome(); err == nil && outcome != delivery.Failed {
 		e.nacks.forget(e.record.Key)
+		e.lostLeases.forget(e.record.Key)
 	}
 	if err != nil && e.storeBeforeNack(err) {
 		err = nil

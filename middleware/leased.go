@@ -152,7 +152,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	stage := func(context.Context) error { return nil }
 	working, cancel := context.WithCancelCause(txmark.Remove(ctx))
 	defer cancel(nil)
-	stopRenewing := h.renew(working, cancel) // also covers the wait for the second transaction
+	stopRenewing := h.renew(working, cancel)
 	defer func() {
 		stopRenewing()
 		msg.SetContext(ctx)
@@ -178,6 +178,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	produced, err = next(msg)
 	err = unlessNacked(msg, err)
 	began = h.metrics.Handler.Since(ctx, began, h.key.Consumer)
+	stopRenewing()
 	topic := message.PublishTopicFromCtx(ctx)
 	switch {
 	case isPaused(err):
@@ -307,7 +308,17 @@ func (h *hold) start(ctx context.Context) (inbox.Outcome, error) {
 // complete marks the message as processed and calls stage to insert its outgoing messages, in one
 // transaction. It retries while the database is unavailable. If an earlier try committed but its
 // response was lost, complete finds the message already processed and returns nil.
+//
+// Giving up would repeat the remote call. complete therefore renews the lease while it waits, and ignores the
+// timeouts of the application's middlewares.
 func (h *hold) complete(msg *message.Message, stage func(context.Context) error) error {
+	if d := delivery.Of(msg); d != nil {
+		ctx, cancel := context.WithCancel(context.WithoutCancel(msg.Context()))
+		defer cancel()
+		defer context.AfterFunc(d, cancel)()
+		msg.SetContext(ctx)
+	}
+	defer h.renew(txmark.Remove(msg.Context()), func(error) {})() // the transaction detects a lost lease
 	tries := 0
 	_, err := h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()

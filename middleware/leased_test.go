@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -368,4 +369,19 @@ func TestA15_A19_OutageCancelsALeasedHandler(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestA15_SuccessWaitsForThePoolBeyondAMiddlewaresTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		b.db.SetMaxOpenConns(1)
+		handler := b.leased(time.Minute, nil, nothing(func(*message.Message) error {
+			conn, err := b.db.Conn(t.Context())
+			time.AfterFunc(10*time.Second, func() { _ = conn.Close() })
+			return err
+		}))
+		handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(wm.Timeout(time.Second)(handler))
+		require.NoError(t, call(t, handler, "m1"))
+		b.requireRows(t, "m1 p")
+	})
 }
