@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"context"
 	"errors"
 	"regexp"
 
@@ -29,10 +30,15 @@ func isUnusable(err error) bool {
 			return true
 		}
 	}
+	// MySQL's driver fails the commit with the error of an earlier, canceled statement.
+	var op *uow.OpError
+	if errors.As(err, &op) && op.Op == "commit" && (errors.Is(op.Err, context.Canceled) || errors.Is(op.Err, context.DeadlineExceeded)) {
+		return true
+	}
 	return txmark.IsUnusable(err) || dialect.Aborted(err) || dialect.Connection(err) || unusableText.MatchString(err.Error()) ||
 		errors.Is(err, uow.ErrEnded) || errors.Is(err, uow.ErrRollbackOnly)
 }
 
 // unusableText matches the errors of lib/pq, pgx and SQLite that have no code of their own.
 var unusableText = regexp.MustCompile(`operation in a failed transaction|unexpected transaction status|already a query being processed|` +
-	`commit unexpectedly resulted in rollback|conn busy|conn closed|no transaction is active`)
+	`pq: unexpected \w+ response|commit unexpectedly resulted in rollback|conn busy|conn closed|no transaction is active`)

@@ -2,14 +2,17 @@ package ambient
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -17,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 const (
@@ -112,6 +116,50 @@ func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Without an ambient database, only the driver's error shows the state of the transaction.
+func TestB14_DriverErrorsOfAnUnusableTransactionRunNoHook(t *testing.T) {
+	t.Parallel()
+	for _, driver := range allDrivers[1:] {
+		t.Run(driver, func(t *testing.T) {
+			t.Parallel()
+			f, queue, sleep := newFixture(t, driver, 8), fake.NewQueue(2, 2), "SELECT pg_sleep(0.3)"
+			if driver == "mariadb" {
+				sleep = "SELECT SLEEP(0.3)"
+			}
+			var hooks atomic.Int32
+			queue.Send("open rows", "canceled statement")
+			log := f.serve(t, func(r *router.Router) {
+				subscriber := router.Configure(queue, router.SubscriberConfig{
+					Retry:  router.Retry{Tries: 1, MaxAttempts: 1, Pauses: []time.Duration{}},
+					OnDead: func(context.Context, inbox.Dead) error { hooks.Add(1); return nil },
+				})
+				r.AddHandler("billing", "orders", subscriber, "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
+					tx := driverTx(msg.Context())
+					if msg.UUID == "open rows" {
+						_, err := tx.query(msg.Context(), "SELECT 1 UNION SELECT 2")
+						return message.Messages{message.NewMessage(msg.UUID, nil)}, err
+					}
+					ctx, cancel := context.WithTimeout(msg.Context(), 30*time.Millisecond)
+					defer cancel()
+					_ = tx.exec(ctx, sleep)
+					return nil, nil
+				})
+			})
+			require.Eventually(t, func() bool { return queue.Acks() == 2 }, patience, tick)
+			require.NotZero(t, f.count(t, deadRows)) // the cancellation can miss its statement
+			require.Zero(t, hooks.Load(), log)
+		})
+	}
+}
+
+func driverTx(ctx context.Context) database {
+	if tx, err := uow.Tx[pgx.Tx](ctx); err == nil {
+		return fromPgx(tx)
+	}
+	tx, _ := uow.Tx[*sql.Tx](ctx)
+	return fromSQL(tx)
 }
 
 func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {

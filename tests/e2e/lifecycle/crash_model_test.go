@@ -309,6 +309,10 @@ func (m *crashMachine) await(t *rapid.T) {
 }
 
 func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
+	m.mu.Lock()
+	hooks := slices.Clone(m.committedHooks)
+	m.mu.Unlock()
+	require.ElementsMatch(t, m.hooks, hooks, "dead hooks")
 	var leased int
 	require.NoError(t, m.db.Get(&leased, "SELECT count(*) FROM inbox_stored WHERE state = 'leased'"))
 	require.Zero(t, leased)
@@ -345,7 +349,6 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	require.ElementsMatch(t, m.hooks, m.committedHooks, "dead hooks")
 	var all, keyed []string
 	for _, effect := range m.effects {
 		key, id, _ := strings.Cut(effect, ":")
