@@ -115,7 +115,8 @@ func (c *WebhookConfig) prepare() error {
 //
 // The response status is:
 //   - 200 if the event was accepted, now or earlier;
-//   - 400 if the ID is missing or invalid, the body cannot be read, or the envelope is invalid;
+//   - 400 if the ID is missing or invalid, the body cannot be read, or the envelope is invalid
+//     (if [WebhookConfig.ID] finds no ID in invalid JSON, the response names the syntax error);
 //   - 401 if [WebhookConfig.Verify] returns an error;
 //   - 405 if the method is not POST;
 //   - 409 if [WebhookConfig.RefuseChanged] is set and the ID was accepted with a different body
@@ -175,10 +176,26 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err != nil {
-		respond(w, http.StatusBadRequest, "the event has no valid ID")
+		respond(w, http.StatusBadRequest, h.explainMissingID(r, body, err))
 		return
 	}
 	h.accept(w, r, id, sent, body)
+}
+
+// explainMissingID returns the response to an event without an ID. It does not quote idErr, the error of
+// [WebhookConfig.ID], which may contain private details.
+func (h *webhook) explainMissingID(r *http.Request, body []byte, idErr error) string {
+	const noID = "the event has no valid ID"
+	var syntax *json.SyntaxError
+	switch {
+	case errors.As(idErr, &syntax) && !json.Valid(body):
+		return "the body is invalid JSON: " + syntax.Error()
+	case h.cfg.ID != nil && declaresJSON(r): // the function may have replaced or ignored its decoder's error
+		if err := json.Unmarshal(jsonedit.ToUTF8(body), new(json.RawMessage)); err != nil {
+			return noID + ", and its body is invalid JSON: " + err.Error()
+		}
+	}
+	return noID
 }
 
 // rewindBody rewinds the request body for the next callback. The previous callback may have read only
@@ -213,7 +230,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	switch {
 	case errors.Is(err, inbox.ErrNoMessageID):
 		// Do not send err.Error() to the HTTP client: it suggests a change to the Go configuration.
-		respond(w, http.StatusBadRequest, "the event has no valid ID")
+		respond(w, http.StatusBadRequest, h.explainMissingID(r, body, nil))
 		return
 	case errors.Is(err, inbox.ErrInvalidMessageID), errors.Is(err, outboxstore.ErrInvalid):
 		respond(w, http.StatusBadRequest, err.Error())

@@ -165,13 +165,17 @@ func isJSONDocument(content []byte) bool {
 	return json.Valid(content) && (content[0] == '{' || content[0] == '[')
 }
 
+func declaresJSON(r *http.Request) bool {
+	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	return mediaType == "application/json" || strings.HasSuffix(mediaType, "+json")
+}
+
 // isEndOfJSON reports whether the request declares JSON, and content is the end of an object or array.
 // Other syntax errors are the sender's, and do not show that anything is missing.
 func isEndOfJSON(r *http.Request, content []byte) bool {
-	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	encodings, _ := contentEncodings(r.Header)
 	last := content[len(content)-1]
-	if mediaType != "application/json" && !strings.HasSuffix(mediaType, "+json") || len(encodings) > 0 || last != '}' && last != ']' {
+	if !declaresJSON(r) || len(encodings) > 0 || last != '}' && last != ']' {
 		return false
 	}
 	// UTF-16 and UTF-32 have zero bytes, which JSON in UTF-8 cannot contain.
