@@ -6,7 +6,8 @@ import (
 )
 
 // ForgetProcessed is like [Store.ForgetProcessed], but forgets all messages in one step. It forgets none
-// while a message of the consumer is leased.
+// while a message of the consumer is leased. Memory cannot give up on retrying messages, so let the
+// consumer finish them first.
 func (m *Memory) ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (forgotten int64, err error) {
 	if err := checkForget(ctx, m.Validate(), m.UnitOfWork(), consumer); err != nil {
 		return 0, err

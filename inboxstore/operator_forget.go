@@ -22,8 +22,15 @@ import (
 const forgetChunk = 1000
 
 // ForgetProcessed deletes the deduplication records of a consumer's processed messages, so that the
-// consumer handles them again when they are redelivered. Use it to rebuild a projection: pause or stop
-// the consumer, call ForgetProcessed, empty the projection, and then rewind the broker.
+// consumer handles them again when they are redelivered. Use it to rebuild a projection: stop the
+// consumer, call ForgetProcessed, rewind the broker, and then empty the projection. Kafka rejects the
+// rewind if the consumer is only paused. Rebuild only a consumer that publishes no messages and has no
+// dead hook: it would publish again, and a failure would run the hook of a message that had succeeded.
+//
+// Before the consumer starts again, check that all counts of [Store.Stored] are zero. The rebuild can skip
+// a dead message, and any other stored message can run before older ones. If the broker will redeliver
+// them, delete them with [Store.GiveUpAll] and then [Store.DiscardAllDead]. Do not cancel them. The broker
+// does not redeliver messages that Accept stored.
 //
 // It returns the number of forgotten messages, also with an error. It works in chunks, each in its own
 // transaction, so ctx must not carry one. If progress is not nil, it receives the running total after
@@ -33,7 +40,7 @@ const forgetChunk = 1000
 // Other messages are not changed:
 //   - Canceled and erased messages are still skipped. Releases before row format 4 did not mark a processed
 //     message as erased unless it was stored, so repeat their erasures first.
-//   - Pending, retrying and dead messages stay stored. A dead hook does not run again.
+//   - Pending, retrying and dead messages stay stored. A dead hook that has committed does not run again.
 //   - A discarded message has no record, so its redelivery is handled.
 //
 // ForgetProcessed returns [ErrConsumerRunning] if the consumer is live and not paused, and checks that

@@ -1,10 +1,14 @@
 package main
 
 import (
+	"bytes"
+	"io"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 )
@@ -46,4 +50,45 @@ func TestF9_ErasureWithoutStoredDataOutlastsForget(t *testing.T) {
 	for _, id := range []string{"a", "b"} {
 		e.expect(t, "find "+id, exitOK, "erased")
 	}
+}
+
+func TestF9_ForgetCountsStoredMessages(t *testing.T) {
+	e := inboxInEveryState(t)
+	e.exec(t, "UPDATE inbox_stored SET lease_until = 1 WHERE state = 'leased'")
+	e.deadInbox(t, "Bob's mail", 2)
+	for flags, code := range map[string]int{"": exitUsage, "-y": exitOK, "-y --json": exitOK} {
+		before, after, _ := strings.Cut(e.expect(t, "inbox forget billing "+flags, code).stderr, "This will")
+		for _, text := range []string{
+			"1 dead message,", "2 retrying, blocked, paused", "2 pending or scheduled", "1 running message,",
+			"inbox give-up --consumer billing\n", "inbox discard --consumer billing\n", "no OnDead hook", "Kafka", "Do not cancel",
+		} {
+			require.Contains(t, before, text)
+		}
+		require.NotContains(t, after, "WARNING")
+	}
+	require.Equal(t, map[string]any{"consumer": "billing", "dead": 1.0, "waiting": 2.0, "accepted": 2.0, "leased": 1.0},
+		e.json(t, "inbox", "forget", "billing", "-y")["stored"])
+
+	r := e.run(t, "inbox", "forget", "Bob's mail")
+	require.Contains(t, r.stderr, `discard --consumer 'Bob'\''s mail'`)
+	require.NotContains(t, r.stderr, "give-up")
+}
+
+// yesAfter answers a prompt after it has called the function.
+type yesAfter func()
+
+func (f yesAfter) Read(p []byte) (int, error) {
+	f()
+	return copy(p, "yes\n"), io.EOF
+}
+
+func TestF9_ForgetReportsAMessageThatDiesDuringThePrompt(t *testing.T) {
+	e := migrated(t)
+	var stderr bytes.Buffer
+	app := &cli.App{
+		Stdin: yesAfter(func() { e.deadInbox(t, "billing", 1) }), Interactive: true, Stdout: io.Discard, Stderr: &stderr,
+		Getenv: func(name string) string { return e[name] },
+	}
+	require.Equal(t, exitOK, run(t.Context(), app, []string{"inbox", "forget", "billing"}))
+	require.Contains(t, stderr.String(), "1 dead message")
 }

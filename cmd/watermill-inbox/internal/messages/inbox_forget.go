@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
 // forgetJSON is the output of forget.
@@ -22,23 +23,31 @@ type forgetJSON struct {
 	// Unknown reports that the database had no message of the consumer.
 	Unknown     bool     `json:"unknown,omitempty"`
 	Suggestions []string `json:"suggestions,omitempty"`
+	// Stored counts the remaining messages that can spoil the rebuild, as in stats.
+	Stored *inboxStatsJSON `json:"stored,omitempty"`
 }
 
 func inboxForgetCommand(app *cli.App) *cobra.Command {
 	return app.WithYesFlag(&cobra.Command{
 		Use: "forget CONSUMER", Short: "Let a consumer handle its processed messages again", Args: inboxBox.oneName,
 		Long: `Delete the deduplication records and stored copies of a consumer's processed messages, to rebuild a
-projection. The consumer's name includes its service prefix, as in shop/timeline. Pause or stop the
-consumer, run this command, empty the projection, and then rewind the broker.
+projection. The consumer's name includes its service prefix, as in shop/timeline. Rebuild only a
+consumer that publishes no messages and has no dead hook.
 
-Canceled and erased messages are still skipped. Pending, retrying and dead messages stay stored.
+Stop the consumer, run this command, rewind the broker, empty the projection, and start the consumer.
+Kafka rejects the rewind if the consumer is only paused.
+
+Canceled and erased messages are still skipped. Dead and unfinished messages stay stored, and can
+spoil the rebuild: it can skip a dead message, and the others can run out of order. Before it asks
+for confirmation, the command counts these messages and says how to resolve them. With --yes, it
+prints the same warnings and continues. A count of 10,000 or more is a lower bound.
 
 The command fails while the consumer is live and not paused. It waits for a new pause to take effect,
 and up to a minute for running handlers. After an error, run it again before you rewind the broker.
 
 If the database has no message for the name, the command warns, suggests similar names, and exits
 with code 0.`,
-		Example: cli.Examples("inbox forget shop/timeline", "Forget the processed messages of a paused or stopped consumer"),
+		Example: cli.Examples("inbox forget shop/timeline", "Forget the processed messages of a stopped consumer"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return forget(ctx, app, db, args[0]) })
 		},
@@ -51,6 +60,13 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	}
 	result := forgetJSON{Consumer: consumer}
 	result.Unknown, result.Suggestions = warnAboutForgottenName(ctx, app, db, consumer)
+	before, err := db.Inbox.Stored(ctx, consumer)
+	if err != nil {
+		return fmt.Errorf("count the stored messages; nothing was changed: %w", err)
+	}
+	warnAboutStored(app, consumer, before)
+	app.Notef("Rebuild only a consumer that publishes no messages and has no OnDead hook: both can repeat or undo finished work.\n" +
+		"Stop the consumer; on Kafka, a pause is not enough. After this command, rewind the broker before you empty the projection.")
 	err = app.Confirm(ctx, "permanently delete the deduplication records and stored copies of all processed messages of consumer %q.\n"+
 		"If one of them is redelivered, its handler repeats its writes, calls and outgoing messages", consumer)
 	if err != nil {
@@ -62,6 +78,17 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	count := pluralize(int(result.Forgotten), "messages")
 	if err != nil {
 		return fmt.Errorf("%s forgotten; resolve this before the rebuild: %w", count, err)
+	}
+	after, err := db.Inbox.Stored(ctx, consumer) // a handler can fail during the prompt, or before a pause takes effect
+	if err != nil {
+		return fmt.Errorf("%s forgotten; run the command again to count the stored messages: %w", count, err)
+	}
+	if after != (inboxstore.Stored{}) {
+		result.Stored = &inboxStatsJSON{consumer, after.Accepted, after.Leased, after.Dead, after.Waiting}
+		if after != before {
+			app.Notef("The counts of stored messages have changed.")
+			warnAboutStored(app, consumer, after)
+		}
 	}
 	return app.Print(result, func(w io.Writer) { output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", count, consumer)) })
 }

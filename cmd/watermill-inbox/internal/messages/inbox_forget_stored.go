@@ -1,0 +1,57 @@
+package messages
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// warnAboutStored reports the stored messages that would spoil a rebuild, and how to resolve them.
+func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
+	warn := func(n int64, noun, effect string) {
+		count := pluralize(int(n), noun)
+		if n >= outboxstore.StatsLimit {
+			count = "at least " + count
+		}
+		if n > 0 {
+			app.Notef("WARNING: consumer %q has %s, which %s.", consumer, count, effect)
+		}
+	}
+	const overtakes = "can run before the older messages of the rebuild"
+	warn(stored.Dead, "dead messages", "the rebuild can skip")
+	warn(stored.Waiting, "retrying, blocked, paused or replayed messages", overtakes)
+	warn(stored.Accepted, "pending or scheduled messages", "Accept stored and which "+overtakes)
+	warn(stored.Leased, "running messages", "Accept stored and which "+overtakes)
+	if stored.Dead+stored.Waiting > 0 {
+		app.Notef("If the rebuild will redeliver these messages, delete their stored copies before you start the consumer:")
+		if stored.Waiting > 0 {
+			app.Notef("  watermill-inbox inbox give-up --consumer %s", consumerArgument(consumer))
+		}
+		app.Notef("  watermill-inbox inbox discard --consumer %s", consumerArgument(consumer))
+		app.Notef("That loses a message that the broker no longer has, or that Accept stored. To retain such a message, select the others by number.")
+	}
+	if stored.Accepted+stored.Leased > 0 {
+		app.Notef("Rewinding the broker does not redeliver accepted messages. If you will send them again, first let the consumer finish them, " +
+			"stop it, and repeat this command. Otherwise leave them stored, and rebuild only if their order does not matter.")
+	}
+	if stored.Waiting+stored.Accepted+stored.Leased > 0 {
+		app.Notef("Do not cancel them: the rebuild skips canceled messages.")
+	}
+}
+
+var shellWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+// consumerArgument quotes a name for a shell. It returns a placeholder if the name cannot be printed safely.
+func consumerArgument(name string) string {
+	switch {
+	case shellWord.MatchString(name):
+		return name
+	case strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }):
+		return "CONSUMER"
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}

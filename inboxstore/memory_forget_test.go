@@ -1,0 +1,39 @@
+package inboxstore_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestF9_MemoryCountsTheMessagesThatSpoilARebuild(t *testing.T) {
+	store, ctx := inboxstore.NewMemory(uow.NewMemory()), t.Context()
+	require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "timeline", MessageID: "dead", Topic: "orders", Error: "bug"}))
+	p := inbox.Postponed{Key: inbox.Key{Consumer: "timeline", MessageID: "retrying"}, Topic: "orders", OrderingKey: "k", Error: "bug"}
+	_, _, err := store.Postpone(ctx, p, func(int) time.Duration { return time.Hour })
+	require.NoError(t, err)
+	p.Key.MessageID, p.Error = "blocked", ""
+	_, _, err = store.Behind(ctx, p)
+	require.NoError(t, err)
+	_, err = store.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "timeline", Envelope: outboxstore.Envelope{Message: message.NewMessage("pending", nil)}})
+	require.NoError(t, err)
+
+	_, err = store.ForgetProcessed(ctx, "timeline", nil)
+	require.NoError(t, err)
+	counts, err := store.Stored(ctx, "timeline")
+	require.NoError(t, err)
+	require.Equal(t, inboxstore.Stored{Accepted: 1, Dead: 1, Waiting: 2}, counts)
+
+	_, err = store.DiscardAllDead(ctx, inboxstore.DeadFilter{Consumer: "timeline"})
+	require.NoError(t, err)
+	counts, err = store.Stored(ctx, "timeline")
+	require.NoError(t, err)
+	require.Equal(t, inboxstore.Stored{Accepted: 1, Waiting: 2}, counts)
+}
