@@ -25,6 +25,11 @@ command-line arguments. Errors and logs redact the connection string of a databa
     30d.
   - A settings, credentials or certificate file is limited to 4 MiB.
 
+A script or list that was saved on Windows can add a trailing carriage return or a byte order mark to
+an argument. The program removes them, unless the argument names an existing file or selects stored
+data: an ID, key, tenant, consumer, topic or error text. It rejects such a selector with exit code 2,
+unless the database has the value as typed.
+
 In a URL, percent-encode % and other special characters as %XX. In the MySQL driver's format, write
 the password without encoding. A mysql:// URL accepts that driver's parameters.
 

@@ -29,11 +29,10 @@ const (
 func run(ctx context.Context, app *cli.App, args []string) int {
 	started := false
 	root := newRootCommand(app, &started)
-	root.SetArgs(args)
 	root.SetIn(app.Stdin)
 	root.SetOut(app.Stdout)
 	root.SetErr(app.Stderr)
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := execute(ctx, app, root, args)
 	switch {
 	case err == nil:
 		return exitOK
@@ -46,6 +45,28 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 		return exitUsage
 	}
 	return exitFailed
+}
+
+// execute runs root with cleaned arguments. It checks the selectors once the settings name the database.
+func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []string) (*cobra.Command, error) {
+	args, selectors, err := cleanArguments(root, typed)
+	if err != nil {
+		return root, err
+	}
+	loadSettings := root.PersistentPreRunE
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if err := loadSettings(cmd, args); err != nil {
+			return err
+		}
+		for _, s := range selectors {
+			if err := s.Check(ctx, app); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	root.SetArgs(args)
+	return root.ExecuteContextC(ctx)
 }
 
 func newRootCommand(app *cli.App, started *bool) *cobra.Command {

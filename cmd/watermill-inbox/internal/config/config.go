@@ -71,9 +71,9 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 }
 
 // unquote trims whitespace, such as the final newline of a secret file, and the surrounding quotes
-// that Docker keeps as part of a value.
+// that Docker keeps as part of a value. It also removes a byte order mark.
 func unquote(value string) string {
-	value = strings.TrimSpace(value)
+	value = strings.TrimSpace(cli.RemoveStray(value))
 	for _, quote := range []string{`"`, "'"} {
 		if inner, found := strings.CutPrefix(value, quote); found && strings.HasSuffix(inner, quote) {
 			return strings.TrimSuffix(inner, quote)

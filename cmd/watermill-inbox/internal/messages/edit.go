@@ -119,6 +119,9 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 					edit.Metadata[key] = value
 				}
 				for _, key := range without {
+					if _, found := msg.Metadata[key]; !found && cli.HasStray(key) {
+						return cli.StrayError("--without", key)
+					}
 					delete(edit.Metadata, key)
 				}
 			}

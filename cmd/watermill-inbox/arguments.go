@@ -1,0 +1,89 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/messages"
+)
+
+// cleanArguments removes the carriage returns and byte order marks that arguments get from a script or
+// list that was saved on Windows. It runs before cobra, which could not parse such a command, flag or number.
+//
+// Selectors and the names of existing files are not changed, because the cleaned value could name other data.
+func cleanArguments(root *cobra.Command, typed []string) (args []string, selectors []messages.Selector, _ error) {
+	args = make([]string, len(typed))
+	for i, arg := range typed {
+		if _, value, _ := strings.Cut(arg, "="); isUTF16(arg) || isUTF16(value) {
+			return nil, nil, cli.Usagef("argument %d has a UTF-16 byte order mark; save its file as UTF-8", i+1)
+		}
+		args[i] = cli.RemoveStray(arg)
+	}
+	cmd, _, err := root.Find(args)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, v := range findValues(cmd, typed) {
+		if v.flag == "" && v.text != "" && args[v.index] == "" {
+			return nil, nil, cli.StrayError(fmt.Sprint("argument ", v.index+1), v.text)
+		}
+		selector, selects := messages.NewSelector(cmd, v.flag, v.text)
+		if selects {
+			selectors = append(selectors, selector)
+		}
+		if selects || v.namesFile() {
+			args[v.index] = v.prefix + v.text
+		}
+	}
+	return args, selectors, nil
+}
+
+func isUTF16(text string) bool {
+	return strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff")
+}
+
+// argumentValue is a flag's value or a positional argument, as typed.
+type argumentValue struct {
+	index  int
+	flag   string // empty for a positional argument
+	prefix string // "--flag=", if that is part of the same argument
+	text   string
+}
+
+// findValues returns the values on the command line of cmd. No shorthand flag takes a value.
+func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
+	commandWords, flagsEnded := strings.Count(cmd.CommandPath(), " "), false
+	for i := 0; i < len(typed); i++ {
+		arg := cli.RemoveStray(typed[i])
+		name, _, inline := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+		switch flag := cmd.Flag(name); {
+		case flagsEnded || arg == "-" || !strings.HasPrefix(arg, "-"):
+			if commandWords--; commandWords < 0 {
+				values = append(values, argumentValue{index: i, text: typed[i]})
+			}
+		case arg == "--":
+			flagsEnded = true
+		case flag == nil || flag.NoOptDefVal != "":
+		case inline:
+			_, text, _ := strings.Cut(typed[i], "=")
+			values = append(values, argumentValue{index: i, flag: name, prefix: "--" + name + "=", text: text})
+		case i+1 < len(typed):
+			i++
+			values = append(values, argumentValue{index: i, flag: name, text: typed[i]})
+		}
+	}
+	return values
+}
+
+func (v argumentValue) namesFile() bool {
+	switch v.flag {
+	case "dsn", "config", "payload", "output", "amqp-credentials-file", "amqp-ca-file", "amqp-cert-file", "amqp-key-file":
+		_, err := os.Stat(strings.TrimPrefix(v.text, "file:"))
+		return err == nil
+	}
+	return false
+}

@@ -1,0 +1,159 @@
+package messages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Selector is an argument that is compared with stored text, such as an ID or a tenant.
+type Selector struct {
+	cmd    *cobra.Command
+	kind   string // the name of the flag that takes such a value
+	source string // names the argument in errors
+	value  string
+}
+
+// NewSelector reports whether a value of cmd is a selector. flag is empty for a positional argument.
+func NewSelector(cmd *cobra.Command, flag, value string) (Selector, bool) {
+	s := Selector{cmd: cmd, kind: flag, source: "--" + flag, value: value}
+	if flag == "" {
+		placeholder := strings.Trim(strings.TrimPrefix(cmd.Use, cmd.Name()), " [].")
+		s.kind, s.source = strings.ToLower(placeholder), "the "+placeholder+" argument"
+	}
+	return s, slices.Contains([]string{"id", "key", "tenant", "consumer", "topic", "ordering-key", "error", "group", "without"}, s.kind)
+}
+
+// Check rejects a value with a carriage return or a byte order mark, unless the database has it. The
+// command would otherwise select nothing, and could report success. Other values cause no query.
+func (s Selector) Check(ctx context.Context, app *cli.App) error {
+	if !cli.HasStray(s.value) || s.kind == "without" { // edit checks that flag against its message
+		return nil
+	}
+	return database.With(ctx, app, func(ctx context.Context, db *database.DB) error {
+		paused, pausesErr := s.inPauses(ctx, db)
+		outgoing, outboxErr := s.inOutbox(ctx, db)
+		incoming, inboxErr := s.inInbox(ctx, app, db)
+		if paused || outgoing || incoming { // despite errors, because the role may lack privileges on the other tables
+			return nil
+		}
+		if err := errors.Join(pausesErr, outboxErr, inboxErr); err != nil {
+			return fmt.Errorf("look up %s, which has a carriage return or a byte order mark: %w", s.source, err)
+		}
+		return cli.StrayError(s.source, s.value)
+	})
+}
+
+// inPauses applies only to resume, because a pause can have a name that no message has.
+func (s Selector) inPauses(ctx context.Context, db *database.DB) (bool, error) {
+	if s.cmd.Name() != "resume" {
+		return false, nil
+	}
+	b := inboxBox
+	if s.kind == outboxBox.noun {
+		b = outboxBox
+	}
+	pauses, err := b.store(db).Pauses(ctx)
+	return slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == s.value }), err
+}
+
+func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
+	switch l, isLookup := s.lookup(); {
+	case s.kind == "consumer" || s.cmd.Parent().Name() == inboxBox.name:
+		return false, nil
+	case isLookup:
+		return nonEmpty(db.Outbox.Find(ctx, l))
+	case s.kind == "topic":
+		names, err := db.Topics(ctx, s.value)
+		return slices.ContainsFunc(names, func(name string) bool {
+			return name == s.value || s.cmd.Name() == "pause" && outboxBox.matches(s.value, name)
+		}), err
+	}
+	return nonEmpty(db.Outbox.List(ctx, outboxstore.Filter{
+		Tenant: s.valueOf("tenant"), OrderingKey: s.valueOf("ordering-key"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1,
+	}))
+}
+
+func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (bool, error) {
+	switch l, isLookup := s.lookup(); {
+	case s.cmd.Parent().Name() == outboxBox.name || s.cmd.Name() == "erase" && s.kind == "topic":
+		return false, nil
+	case isLookup:
+		return nonEmpty(db.Inbox.Find(ctx, l))
+	case s.kind == "consumer":
+		names, err := db.Consumers(ctx, s.value)
+		return slices.Contains(names, s.value), err
+	case s.kind == "tenant":
+		return inboxHasTenant(ctx, db, s.value)
+	}
+	f := inboxstore.DeadFilter{Topic: s.valueOf("topic"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1}
+	switch state := strings.ToLower(s.flag("state")); state {
+	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited:
+		return nonEmpty(storedList(state).read(ctx, app, db, f))
+	}
+	dead, deadErr := db.Inbox.ListDead(ctx, f)
+	waiting, waitingErr := db.Inbox.ListWaiting(ctx, f)
+	failing, failingErr := db.Inbox.Failing(ctx, f)
+	return len(dead)+len(waiting)+len(failing) > 0, errors.Join(deadErr, waitingErr, failingErr)
+}
+
+// lookup returns the argument of Find, if the selector is an ID, an idempotency key or the tenant of a key.
+func (s Selector) lookup() (inbox.Lookup, bool) {
+	if key := s.flag("key"); key != "" && (s.kind == "key" || s.kind == "tenant") {
+		return inbox.Lookup{IdempotencyKey: key, Tenant: s.flag("tenant")}, true
+	}
+	return inbox.Lookup{MessageID: s.value}, s.kind == "id"
+}
+
+// valueOf returns the value if the selector has that kind, or else "".
+func (s Selector) valueOf(kind string) string {
+	if s.kind == kind {
+		return s.value
+	}
+	return ""
+}
+
+// flag returns the value of another flag of the command, or "".
+func (s Selector) flag(name string) string {
+	if flag := s.cmd.Flag(name); flag != nil {
+		return flag.Value.String()
+	}
+	return ""
+}
+
+func nonEmpty[T any](rows []T, err error) (bool, error) { return len(rows) > 0, err }
+
+// inboxHasTenant reads the same pages as an erasure of the tenant.
+func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, error) {
+	counts, err := db.Inbox.Erase(ctx, inbox.Erasure{Tenant: tenant, DryRun: true})
+	found := counts.Messages+counts.Errors > 0
+	// The counts omit erased messages, and processed messages without stored data.
+	statements := optional.New(db.UnitOfWork, "inbox_erase.sql")
+	for last := (inbox.Key{}); err == nil && !found; {
+		var page []inbox.Key
+		args := []any{last.Consumer, last.MessageID, inboxstore.MaxPage}
+		page, err = optional.Query(ctx, statements, "scan_processed", args, func(rows uow.Rows) (key inbox.Key, err error) {
+			var owner *string
+			err = rows.Scan(&key.Consumer, &key.MessageID, &owner)
+			found = found || owner != nil && *owner == tenant
+			return key, err
+		})
+		if len(page) < inboxstore.MaxPage {
+			break
+		}
+		last = page[len(page)-1]
+	}
+	return found, err
+}
