@@ -141,10 +141,13 @@ func (m *machine) afterErasure(selected ...*record) error {
 		switch {
 		case r.canceled || !m.last.stored(r.id):
 			continue
+		case m.last.queued(r.id) && m.model.keyAccepted(r):
+			m.model.eraseID(r)
+			r.retained = true
 		case m.last.queued(r.id):
 			m.model.cancel(r)
-		default:
-			m.model.eraseDead(r)
+		default: // its death has freed its idempotency key
+			m.model.eraseID(r)
 		}
 		r.erased = true
 	}

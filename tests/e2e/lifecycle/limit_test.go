@@ -64,8 +64,8 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 			defer close(g.open)
 			select {
 			case <-g.reached:
-			case err := <-delivered:
-				m.must(errors.Join(fmt.Errorf("stuck: %s has not reached the middleware", busy.id), err))
+			case <-time.After(*timeout): // the ack comes first if the message is stored behind a paused backlog
+				m.must(fmt.Errorf("stuck: %s has not reached the middleware", busy.id))
 			}
 			m.must(accept())
 			m.awaitClaim(r)

@@ -118,8 +118,9 @@ func (m *machine) healthyRecord(t *rapid.T, order string) *record {
 
 func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A held delivery does not end before the resume, which an overlap cannot wait for.
-	// A possible duplicate is also held if a middleware rejects its probe.
-	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || m.cfg.Tenants && (r.viaAccept || r.viaBroker) && m.sys.app.rejects(r.id))
+	// A possible duplicate is also held if a middleware rejects its probe. A later call of an overlap can arrive first.
+	duplicate := r.viaAccept || r.viaBroker || m.overlapping
+	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || m.cfg.Tenants && duplicate && m.sys.app.rejects(r.id))
 	// Chain would give a broker's message its own ordering key.
 	otherKey := m.cfg.Chain && m.cfg.OrderingKeys && r.order != chainOrderingKey
 	if m.cfg.InboxSubscriber || oneIn(t, 3) || held && m.overlapping || otherKey {

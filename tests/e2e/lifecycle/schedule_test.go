@@ -18,10 +18,12 @@ func (m *machine) scheduleWithKey(t *rapid.T) call {
 }
 
 // mustYield reports whether head is an accepted message that has not failed, and due is in the retry queue.
-// Find reports a replayed message as accepted in either queue, but with an error.
+// Find reports a replayed message as accepted in either queue, but with an error. If either queue is
+// possible, the message must run unless Find reports it as blocked.
 func (m *model) mustYield(head, due row, s snapshot) bool {
 	inRetryQueue := func(r row) bool {
-		return r.id == due.id && (r.found.State == inbox.StateWaiting || r.found.LastError != "" && !m.record(r.id).mainQueue)
+		replayed := r.found.LastError != "" && (!m.record(r.id).mainQueue || r.found.StateName() == "pending")
+		return r.id == due.id && (r.found.State == inbox.StateWaiting || replayed)
 	}
 	accepted := head.found.State == inbox.StateAccepted && (head.found.LastError == "" || !m.record(head.id).viaBroker)
 	return accepted && slices.ContainsFunc(s.pending, inRetryQueue)

@@ -13,11 +13,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// eraseDead erases a dead message. Its id stays in use, but its death has freed its idempotency key.
-func (m *model) eraseDead(r *record) {
+// eraseID erases a message that does not hold its idempotency key. Only its id stays in use.
+func (m *model) eraseID(r *record) {
 	m.withdraw(m.id(r))
 	m.covered[m.id(r)], r.canceled, r.touched = true, true, true
 	r.close()
+}
+
+// keyAccepted reports whether another, accepted message holds the idempotency key of r. Unlike Cancel, an erasure
+// of r does not withdraw that message, so it must still have its effect.
+func (m *model) keyAccepted(r *record) bool {
+	return len(r.bodies) == 1 && slices.ContainsFunc(m.records, func(other *record) bool {
+		accepted := other.accepted || !other.viaBroker // an overlapping Accept does not set accepted
+		return other != r && other.queued && accepted && m.key(other, other.body) == m.key(r, r.bodies[0])
+	})
 }
 
 // eraseProcessed erases a message that may have had its effect. It then has no other, even if its consumer is forgotten.

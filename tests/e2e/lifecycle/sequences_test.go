@@ -1,0 +1,78 @@
+package lifecycle_test
+
+import (
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
+)
+
+// Random runs rarely draw these sequences. A seed would select another sequence after any change of the generator.
+func TestRareSequencesMatchModel(t *testing.T) {
+	for name, sequence := range map[string]struct {
+		cfg config
+		run func(*machine)
+	}{
+		"erase a duplicate of an accepted message": {config{Unordered: true, IdempotencyKeys: true}, (*machine).eraseDuplicate},
+		"replay past a scheduled message":          {config{Ordered: true}, (*machine).replayPastScheduled},
+		"send a rejected message twice in a pause": {config{Unordered: true, Tenants: true, Rejects: true}, (*machine).overlapRejected},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := sequence.cfg
+			cfg.Mode, cfg.Topics, cfg.Tries, cfg.MaxAttempts = "transactional", []string{"orders"}, 1, 2
+			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
+				m := newMachine(t, cfg, nil, coverage{})
+				sequence.run(m)
+				m.drain()
+			})
+		})
+	}
+}
+
+func (m *machine) do(c call) {
+	m.must(c())
+	m.settle()
+}
+
+func (m *machine) pauseBilling() {
+	m.must(m.setPause(m.sys.inbox, "billing", false, true))
+	m.model.paused["billing"] = true
+}
+
+func (m *machine) eraseDuplicate() {
+	first, second := m.drawHealthy(m.t), m.drawHealthy(m.t)
+	first.body, second.body, second.tenant = first.body+"/k1", second.body+"/k1", first.tenant
+	m.pauseBilling()
+	m.do(m.accept(first, time.Time{}))
+	m.do(m.sendRecord(m.t, second))
+	m.do(func() error { return m.erase(inbox.Erasure{MessageID: second.id}, second) })
+}
+
+func (m *machine) replayPastScheduled() {
+	head, r := m.drawHealthy(m.t), m.drawHealthy(m.t)
+	m.do(m.accept(head, later()))
+	m.sys.app.setFault(r.id, fault{"permanent", -1})
+	m.do(m.sendRecord(m.t, r))
+	r.mainQueue = true // as after an Accept that overlaps with the delivery
+	if len(m.last.dead) == 0 {
+		return // it was accepted, so it is blocked
+	}
+	m.do(m.replayRows(m.last.dead))
+	if !m.last.dead.has(r.id) {
+		m.t.Fatalf("the step ended before %s had run", r.id)
+	}
+}
+
+func (m *machine) overlapRejected() {
+	r := m.drawHealthy(m.t)
+	m.sys.app.setFault(r.id, fault{"reject", -1})
+	m.pauseBilling()
+	m.overlapping, m.model.overlapped = true, true
+	first, second := m.sendRecord(m.t, r), m.sendRecord(m.t, r)
+	m.overlapping = false
+	m.must(second()) // the calls of an overlap can run in any order
+	m.do(first)
+}
