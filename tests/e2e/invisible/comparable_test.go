@@ -32,8 +32,10 @@ func (r *run) needsHandlers(s step) bool {
 		return false
 	case s.op == cancel, s.op == erase, s.op == eraseAll:
 		// These are too late for a finished message, but treat a retrying message like one that has not started.
+		// Another message of the payment is only skipped at its next delivery, and blocks its ordering key until then.
 		return delayed(func(c call) bool {
-			return (samePayment(c) || s.op == eraseAll && c.tenant == e.tenant) && (!c.failed || !r.survives(c.event))
+			selected := c.event == e || s.op == eraseAll && c.tenant == e.tenant
+			return selected && (!c.failed || !r.survives(c.event)) || !selected && samePayment(c)
 		})
 	case s.op == correct && !s.accept:
 		// Without an order, the correction can win, and the declined message is then a duplicate.
