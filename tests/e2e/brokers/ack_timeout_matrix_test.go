@@ -16,12 +16,19 @@ import (
 func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 	t.Parallel()
 	onTransports(t, func(t *testing.T, name string) {
+		timeout := ackTimeout
+		if name == "nats" {
+			// The server's deadline also runs while a delivery waits in the client. If the process stalls for
+			// half of it, a redelivery can run the handler during the backoff; see docs/limits.md#retries.
+			timeout = 10 * time.Second
+		}
 		start := func(t *testing.T, retry router.Retry) *service {
-			s := newService(t, name, transports[name].start(t), ackTimeout, 4)
+			s := newService(t, name, transports[name].start(t), timeout, 4)
+			// The delay exceeds the second that the router reserves at most for the ack.
 			_, err := s.db.Exec(`CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1.2); RETURN NULL; END';
 				CREATE TRIGGER delay BEFORE INSERT ON inbox_failures EXECUTE FUNCTION delay()`)
 			require.NoError(t, err)
-			s.before, s.config.Retry = alwaysSlow, retry
+			s.before, s.config.Retry = takes(2*timeout), retry
 			s.start()
 			s.stage("", "slow")
 			return s

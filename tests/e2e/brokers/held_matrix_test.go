@@ -139,14 +139,25 @@ func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 		s.start()
 		s.stage("order", ids[0])
 		s.await("the failure", func() bool { return s.stored(`state <> 'processed'`) == 1 })
-		for _, id := range ids[1:] {
+		restart := func() {
 			time.Sleep(2 * ackTimeout)
 			s.stopAll()
 			s.start()
 			s.start()
-			s.stage("order", id)
 		}
-		s.await("the blocked messages", func() bool { return s.stored(`state <> 'processed'`) == len(ids) })
+		for _, id := range ids[1:] {
+			restart()
+			s.stage("order", id)
+			s.await("the blocked message "+id, func() bool {
+				missing := s.staged - s.stored(`state <> 'processed'`)
+				// Package kafka delays the ack of a stored message until shutdown or the hold limit. If that
+				// offset was not committed, its redelivery keeps the new message in the broker.
+				if name == "kafka_native" && missing > 0 && s.left(t, s.subscription) > missing {
+					restart()
+				}
+				return missing == 0
+			})
+		}
 		assert.Equal(t, 1, s.runsOf(ids[0]), "handler runs during the backoff")
 		assert.Empty(t, s.handled(""))
 		fix()

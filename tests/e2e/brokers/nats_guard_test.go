@@ -24,8 +24,15 @@ type natsGuard struct {
 }
 
 func newGuardedNATSSubscriber(s subscription, logger watermill.LoggerAdapter) (message.Subscriber, error) {
+	return guardNATS(logger, func(logger watermill.LoggerAdapter) (message.Subscriber, error) {
+		return newNATSSubscriber(s.address, s.group, s.ackTimeout, logger)
+	})
+}
+
+// guardNATS guards a subscriber of package nats or jetstream. create must use the logger that it receives.
+func guardNATS(logger watermill.LoggerAdapter, create func(watermill.LoggerAdapter) (message.Subscriber, error)) (message.Subscriber, error) {
 	sending := new(sync.RWMutex)
-	subscriber, err := newNATSSubscriber(s.address, s.group, s.ackTimeout, sendObserver{logger, sending})
+	subscriber, err := create(sendObserver{logger, sending})
 	if err != nil {
 		return nil, err
 	}
@@ -72,6 +79,13 @@ func (g *natsGuard) Close() error {
 type sendObserver struct {
 	watermill.LoggerAdapter
 	sending *sync.RWMutex
+}
+
+func (o sendObserver) Info(line string, fields watermill.LogFields) {
+	o.LoggerAdapter.Info(line, fields)
+	if line == "got msg" { // package jetstream logs this line instead of "Unmarshaled message"
+		o.sending.RLock()
+	}
 }
 
 func (o sendObserver) Trace(line string, fields watermill.LogFields) {

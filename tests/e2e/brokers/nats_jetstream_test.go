@@ -24,8 +24,10 @@ func TestB6_JetStreamHandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 	_, err := jetStream(t, s.address).AddConsumer(s.topic, &nats.ConsumerConfig{Durable: s.group, AckPolicy: nats.AckExplicitPolicy, AckWait: s.ackTimeout})
 	require.NoError(t, err)
 	s.subscriber = func(s subscription, logger watermill.LoggerAdapter) (message.Subscriber, error) {
-		return wmjetstream.NewSubscriber(wmjetstream.SubscriberConfig{
-			Conn: connection, Logger: logger, AckWaitTimeout: s.ackTimeout, ResourceInitializer: wmjetstream.ExistingConsumer(nil, ""),
+		return guardNATS(logger, func(logger watermill.LoggerAdapter) (message.Subscriber, error) {
+			return wmjetstream.NewSubscriber(wmjetstream.SubscriberConfig{
+				Conn: connection, Logger: logger, AckWaitTimeout: s.ackTimeout, ResourceInitializer: wmjetstream.ExistingConsumer(nil, ""),
+			})
 		})
 	}
 	s.config.Retry = router.Retry{MaxAttempts: 2}

@@ -49,7 +49,7 @@ func prepareNATS(t *testing.T, s subscription) {
 func leftInNATS(t *testing.T, s subscription) int {
 	connection := natsConnection(t, s.address)
 	defer connection.Close()
-	js, err := connection.JetStream()
+	js, err := connection.JetStream(nats.MaxWait(patience))
 	require.NoError(t, err)
 	info, err := js.ConsumerInfo(s.topic, s.group)
 	require.NoError(t, err)
@@ -57,14 +57,14 @@ func leftInNATS(t *testing.T, s subscription) int {
 }
 
 func natsConnection(t *testing.T, address string) *nats.Conn {
-	connection, err := nats.Connect(address)
+	connection, err := nats.Connect(address, nats.Timeout(patience))
 	require.NoError(t, err)
 	t.Cleanup(connection.Close)
 	return connection
 }
 
 func jetStream(t *testing.T, address string) nats.JetStreamContext {
-	js, err := natsConnection(t, address).JetStream()
+	js, err := natsConnection(t, address).JetStream(nats.MaxWait(patience))
 	require.NoError(t, err)
 	return js
 }
