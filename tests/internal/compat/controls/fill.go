@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fill stores the samples in empty tables. Run it with the release of row format 2 or 3.
+// Fill stores the samples in empty tables. Run it with the release of row format 2 or later.
 func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s := newService(context.Background(), t, db, d)
 	s.withoutHook = billing

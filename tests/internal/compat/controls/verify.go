@@ -31,9 +31,9 @@ func Verify(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
 	})
 }
 
-// VerifyD3c424f8 is like [Verify], for row format 3, which stores a resent message only once.
+// VerifyD3c424f8 is like [Verify], for row formats 3 and 4, which store a resent message only once.
 func VerifyD3c424f8(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
-	// It also leaves the key of an erased dead message free for a correction.
+	// They also leave the key of an erased dead message free for a correction.
 	keyReserved := where(func(s sample) bool { return !s.in(erasedDead) })
 	verifyEach(t, d, restore, map[string]func(*service){
 		"pauses hold until the resume":   func(s *service) { s.verifyPauses(keyReserved) },

@@ -1,12 +1,12 @@
 // Command fill fills an empty database with messages in every state, through the library's API, and prints it as SQL. Run
 // at the commit of a release it makes the files in tests/compat/testdata, which every later release has to open.
-// Each directory there is named after the commit of a row format; see docs/formats.md#storage-formats.
+// Each directory there is named after the release that filled it; see docs/formats.md#storage-formats.
 //
 //	go run ./tests/internal/compat/fill sqlite > schema-1.sqlite.sql
 //	go run ./tests/internal/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
 //
 // With -backlog it stores the messages of package backlog instead. To regenerate row format 1, copy tests/internal/compat into a
-// checkout of that release, delete fill/controls.go and fill/identities.go, and run:
+// checkout of that release, delete controls.go, identities.go and incidents.go in fill, and run:
 //
 //	go run ./tests/internal/compat/fill -backlog sqlite > sqlite.sql
 //	go run ./tests/internal/compat/fill -backlog postgres://… > postgres.sql
@@ -16,7 +16,9 @@
 // but keep fill/controls.go.
 //
 // With -identities it stores the messages of package identities. Row format 3 has a directory for each of the three
-// flags. To regenerate them, delete only identities/verify*.go.
+// flags. To regenerate them, delete only fill/incidents.go and identities/verify*.go.
+//
+// With -incidents it stores the messages of package incidents. Row format 4 has a directory for each of the four flags.
 package main
 
 import (
@@ -52,8 +54,8 @@ import (
 // dumpMariaDB is set by mariadb.go.
 var dumpMariaDB func(dsn string) error
 
-// fillControls and fillIdentities are set by controls.go and identities.go.
-var fillControls, fillIdentities func(t require.TestingT, db *sql.DB, d dialect.Dialect)
+// These functions are set by controls.go, identities.go and incidents.go.
+var fillControls, fillIdentities, fillIncidents func(t require.TestingT, db *sql.DB, d dialect.Dialect)
 
 // replaceHostName is set by identities.go. The fills store no host name in earlier releases.
 var replaceHostName = func(require.TestingT, *sql.DB) {}
@@ -68,16 +70,17 @@ func main() {
 	withBacklog := flag.Bool("backlog", false, "store retrying, blocked, dead and edited messages through a router")
 	withControls := flag.Bool("controls", false, "store paused, canceled, erased, recurring and compensated messages through a router")
 	withIdentities := flag.Bool("identities", false, "store reused IDs, split messages and provisional keys through a router")
+	withIncidents := flag.Bool("incidents", false, "store expired leases, publish errors, reports and erasures without stored data")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		log.Fatal("usage: fill [-backlog|-controls|-identities] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
+		log.Fatal("usage: fill [-backlog|-controls|-identities|-incidents] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
 	}
-	if err := run(flag.Arg(0), *withBacklog, *withControls, *withIdentities); err != nil {
+	if err := run(flag.Arg(0), *withBacklog, *withControls, *withIdentities, *withIncidents); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(where string, withBacklog, withControls, withIdentities bool) error {
+func run(where string, withBacklog, withControls, withIdentities, withIncidents bool) error {
 	driver, dsn, d := "postgres", where, dialect.Postgres
 	if where == "sqlite" {
 		dir, err := os.MkdirTemp("", "fill")
@@ -112,6 +115,8 @@ func run(where string, withBacklog, withControls, withIdentities bool) error {
 		fillControls(fatal{}, db, d)
 	case withIdentities:
 		fillIdentities(fatal{}, db, d)
+	case withIncidents:
+		fillIncidents(fatal{}, db, d)
 	default:
 		if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
 			return err

@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fill stores the samples in empty tables. Run it with the release of row format 3. It leaves a subscriber running,
+// Fill stores the samples in empty tables. Run it with the release of row format 3 or 4. It leaves a subscriber running,
 // so that the dump has the leases of a crashed process.
 func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s := newService(context.Background(), t, db, d)
@@ -31,7 +31,7 @@ func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 		s.fillReused()
 		s.fillParts()
 		s.fillPaused()
-		s.await(`SELECT name FROM inbox_schema_routers`, serviceName)
+		s.await(`SELECT name FROM inbox_schema_routers WHERE consumers <> '[]'`, serviceName) // a forwarder has no consumers
 	})
 	s.fillLeases()
 	s.requireFormats()

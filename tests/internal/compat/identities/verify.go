@@ -117,8 +117,9 @@ func (s *service) verifyOutbox() {
 }
 
 func (s *service) verifyHeartbeat() {
-	heartbeats, err := activity.NewRouters(s.work).Read(s.ctx)
+	heartbeats, err := activity.NewRouters(s.work).ReadWithReports(s.ctx)
 	require.NoError(s.t, err)
+	heartbeats = slices.DeleteFunc(heartbeats, activity.Heartbeat.Standalone) // package incidents checks those
 	require.Len(s.t, heartbeats, 1)
 	assert.Equal(s.t, []string{serviceName, host}, []string{heartbeats[0].Name, heartbeats[0].Host})
 	var consumers []string

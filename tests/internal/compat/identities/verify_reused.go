@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// verifyReused applies the current rules to the reused- rows in row format 3, whose IDs have an earlier format.
+// verifyReused applies the current rules to the reused- rows. Their IDs differ between row formats 3 and 4.
 func (s *service) verifyReused() {
 	rows := inState(reused)
 	s.requireFoundByOriginalID(rows)
