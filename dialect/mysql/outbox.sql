@@ -180,7 +180,7 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
 HEX(o.topic) REGEXP JSON_UNQUOTE(JSON_EXTRACT({1}, '$.regexp'))
 
 -- A WITH clause whose table topics lists the topics of the outbox, if @inbox_more is true. It works
--- like consumers_in in planner.sql.
+-- like consumers_in in planner.sql, and needs its LIMIT for the same reason.
 -- part: with_topics
 {whole} WITH RECURSIVE walk (previous, name) AS (
     SELECT MIN(topic), MIN(topic) FROM outbox_messages FORCE INDEX (outbox_messages_topic) HAVING @inbox_more
@@ -189,6 +189,7 @@ HEX(o.topic) REGEXP JSON_UNQUOTE(JSON_EXTRACT({1}, '$.regexp'))
 ), topics AS (
     SELECT name AS topic FROM walk WHERE name IS NOT NULL
     UNION SELECT topic FROM walk STRAIGHT_JOIN {topics_after walk.previous} AND topic < walk.name
+    LIMIT 9223372036854775807
 )
 
 -- part: topics_after
