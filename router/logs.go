@@ -174,6 +174,11 @@ var (
 		Message: "WARNING: a database setting can disrupt delivery",
 		Detail:  "A MySQL setting can reject writes, delay or reorder messages, or repeat leased handlers. No messages are lost. Strict only logs a long lock wait. The cause field describes the setting, and the remedy field the fix.",
 	}
+	logDatabaseCharset = logline.Error{
+		Event:   "database_character_set_unsafe",
+		Message: "The connection's character set can corrupt messages",
+		Detail:  "A character set of the MySQL connection is not utf8mb4. The router still starts, also under Strict. The cause field names the variable, and the remedy field the fix.",
+	}
 	// The indexes are those of migration 5.
 	logIndexesMissing = logline.Info{
 		Event:   "indexes_missing",

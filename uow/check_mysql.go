@@ -28,7 +28,7 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 		return errors.New("the connection string names no database, which is required even if dialect.Names.Schema is set; add the database name after the slash")
 	}
 	if charset != "utf8mb4" {
-		return fmt.Errorf("the connection character set is %s, which can corrupt or reject message IDs and metadata; remove charset and collation from the connection string, or set charset=utf8mb4", charset)
+		return fmt.Errorf("the connection character set is %s, which can corrupt or reject message IDs and metadata; remove charset, collation and character_set_client from the connection string, or set charset=utf8mb4", charset)
 	}
 	if err := w.checkJSONNull(ctx); err != nil {
 		return err
@@ -107,6 +107,13 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 			Cause:  "the connections have no deadlock guard: if a handler ignores a deadlock error, its later writes are committed even if the message fails",
 			Remedy: opened,
 		})
+	}
+	var charsets mysqlserver.Charsets
+	if err := w.scan(ctx, mysqlserver.CharsetsQuery, &charsets.Client, &charsets.Connection, &charsets.Results); err != nil {
+		return found, err
+	}
+	if problem, wrong := charsets.Problem(); wrong {
+		found = append(found, Warning(problem))
 	}
 	conn, err := w.Conn(ctx)
 	if err != nil {

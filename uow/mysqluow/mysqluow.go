@@ -25,7 +25,9 @@ import (
 //     those statements.
 //   - In a unit of work, USE and statements that would end the transaction are rejected. DDL such
 //     as CREATE TABLE is allowed only before the transaction's first other statement.
-//   - The character sets utf8, utf8mb3 and ascii are upgraded to utf8mb4.
+//   - character_set_client, character_set_connection and character_set_results are set to utf8mb4.
+//     A collation of utf8mb4 is preserved. A client character set other than utf8mb4, utf8, utf8mb3
+//     or ascii is not replaced, and fails the startup check.
 //   - Transactions default to Read Committed. At the server's default level, unrelated messages
 //     block each other.
 //   - The driver interpolates arguments into the library's statements, because the server chooses
@@ -86,10 +88,10 @@ func complete(dsn string) string {
 //
 //	db := sql.OpenDB(mysqluow.Connector(c))
 //
-// As with [Open], transactions default to Read Committed, and their statements fail after the
-// server has rolled them back. Connector does not change the driver's configuration, so set
-// InterpolateParams and innodb_lock_wait_timeout there yourself. A []byte argument that is valid
-// JSON is sent as text.
+// As with [Open], sessions use utf8mb4, transactions default to Read Committed, and their
+// statements fail after the server has rolled them back. Connector does not change the driver's
+// configuration, so set InterpolateParams and innodb_lock_wait_timeout there yourself. A []byte
+// argument that is valid JSON is sent as text.
 func Connector(c driver.Connector) driver.Connector { return &connector{Connector: c} }
 
 // connector holds the state that the connections of a pool share.
@@ -128,20 +130,27 @@ func (c *conn) setUp(ctx context.Context) error {
 			return err
 		}
 	}
-	rows, err := c.fullConn.QueryContext(ctx, `SELECT CAST(@@innodb_rollback_on_timeout AS CHAR), CAST(@@character_set_client AS CHAR)`, nil)
+	row, err := c.readRow(ctx, `SELECT CAST(@@innodb_rollback_on_timeout AS BINARY)`)
 	if err != nil {
 		return err
 	}
-	answer := make([]driver.Value, 2)
-	err = rows.Next(answer)
-	timeoutEnds, charset := fmt.Sprintf("%s", answer[0]), fmt.Sprintf("%s", answer[1])
-	if err = errors.Join(err, rows.Close()); err != nil {
-		return err
+	c.timeoutEnds = row[0] == "1"
+	return c.setCharsets(ctx)
+}
+
+// readRow returns the first row of a query whose columns are strings.
+func (c *conn) readRow(ctx context.Context, query string) ([]string, error) {
+	rows, err := c.fullConn.QueryContext(ctx, query, nil)
+	if err != nil {
+		return nil, err
 	}
-	c.timeoutEnds = timeoutEnds == "1"
-	// These character sets are subsets of utf8mb4 and cannot encode emoji.
-	if charset == "utf8" || charset == "utf8mb3" || charset == "ascii" {
-		_, err = c.fullConn.ExecContext(ctx, `SET NAMES utf8mb4`, nil)
+	values := make([]driver.Value, len(rows.Columns()))
+	err = rows.Next(values)
+	row := make([]string, len(values))
+	for i, value := range values {
+		if value != nil {
+			row[i] = fmt.Sprintf("%s", value)
+		}
 	}
-	return err
+	return row, errors.Join(err, rows.Close())
 }

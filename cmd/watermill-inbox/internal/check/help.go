@@ -41,6 +41,8 @@ query for "durability", "access" or "index" returns an error.
     A delivery can block that long while another delivery of the same message is being handled. The
     server's own setting is ignored, because both this program and mysqluow.Open override it with 5
     seconds.
+  - "character set": A new MySQL connection does not use utf8mb4 for statements and results, so
+    messages can be corrupted or skipped. A service that uses mysqluow.Open is not affected.
   - "cluster": A Galera or Group Replication node lacks its required setting.
   - "binary log": MySQL's binlog_format is STATEMENT. If the server actually rejects a write for
     that reason, the command reports a failure instead of a warning.

@@ -2,10 +2,12 @@ package check
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
@@ -46,6 +48,39 @@ func checkCluster(ctx context.Context, db *database.DB) []Finding {
 		return nil
 	}
 	return []Finding{pass("cluster")}
+}
+
+// checkCharsets returns the check of the character sets that a service gets without package
+// mysqluow. It only warns, because the service may use that package.
+func checkCharsets(app *cli.App) func(context.Context, *database.DB) []Finding {
+	return func(ctx context.Context, db *database.DB) []Finding {
+		if db.Dialect.Name != dialect.MySQL.Name {
+			return nil
+		}
+		charsets, err := readCharsets(ctx, app)
+		if err != nil {
+			return []Finding{warn(mysqlserver.CharsetCheck, fmt.Sprintf("cannot read the character sets on a second connection (%v)", err), "check the database log")}
+		}
+		if p, wrong := charsets.Problem(); wrong {
+			return []Finding{warn(p.Check, "unless the service uses mysqluow, "+p.Cause, p.Remedy)}
+		}
+		return nil
+	}
+}
+
+// readCharsets opens a separate connection, because this program's pool corrects its character sets.
+func readCharsets(ctx context.Context, app *cli.App) (c mysqlserver.Charsets, err error) {
+	address, err := database.ParseAddress(app)
+	if err != nil {
+		return c, err
+	}
+	db, err := sql.Open("mysql", address.DSN)
+	if err != nil {
+		return c, err
+	}
+	defer func() { _ = db.Close() }()
+	err = db.QueryRowContext(ctx, mysqlserver.CharsetsQuery).Scan(&c.Client, &c.Connection, &c.Results)
+	return c, err
 }
 
 // probedTable is a table, with a column that a statement can name to test a privilege.

@@ -1,0 +1,30 @@
+package mysqluow
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
+)
+
+// setCharsets sets the session's three character sets to utf8mb4.
+//
+// It changes nothing if the client's character set is not a subset of utf8mb4, because the
+// application's own text would change its meaning. The startup check rejects such a session.
+func (c *conn) setCharsets(ctx context.Context) error {
+	current, err := c.readRow(ctx, mysqlserver.CharsetsQuery)
+	if err != nil || !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, current[0]) {
+		return err
+	}
+	var assignments []string
+	for i, variable := range []string{"character_set_client", "character_set_connection", "character_set_results"} {
+		if current[i] != "utf8mb4" { // a redundant assignment would reset the application's collation
+			assignments = append(assignments, variable+" = utf8mb4")
+		}
+	}
+	if len(assignments) > 0 {
+		_, err = c.fullConn.ExecContext(ctx, "SET "+strings.Join(assignments, ", "), nil)
+	}
+	return err
+}
