@@ -49,7 +49,8 @@ type Config struct {
 	Access func(*http.Request) Access
 	// Payload returns the text to display for a message's payload. Use it to decode payloads or to
 	// redact secrets. If it is set, payloads cannot be downloaded or edited in the console. Lists
-	// also call it, for the preview of each message of up to 32 KiB.
+	// also call it, for the preview of each message of up to 32 KiB. The console displays at most
+	// 1 MiB of the result.
 	//
 	// By default, the console displays the stored payload.
 	Payload func(topic string, msg *message.Message) string

@@ -10,13 +10,17 @@ import (
 type editForm struct {
 	Payload, Metadata string
 	Editable          bool // whether the form has a payload field
+	MetadataEditable  bool // whether the form has a metadata field
 	JSON              bool // whether the new payload must be valid JSON
 	Force             bool
 }
 
 // editForm returns the form with the stored content of d.
 func (c *console) editForm(d detail) editForm {
-	form := editForm{Metadata: asJSON(metadata(d.Metadata))}
+	var form editForm
+	if m := limitMetadata(metadata(d.Metadata)); m.Omitted == 0 { // saving a part would delete the rest
+		form.Metadata, form.MetadataEditable = asJSON(m.Entries), true
+	}
 	if payload := string(d.Payload); c.cfg.Payload == nil && editable(payload) {
 		form.Payload, form.Editable, form.JSON = payload, true, jsonedit.Applies(d.Payload)
 	}

@@ -31,6 +31,8 @@ func erasureOf(d detail) erasure {
 	if e.Consumer == "" {
 		e.Topic, _, _, _ = d.asWas()
 	}
+	// The form repeats these fields. A truncated field is still too long to be a valid selection.
+	e.MessageID, e.Consumer, e.Topic = truncate(e.MessageID, maxField), truncate(e.Consumer, maxField), truncate(e.Topic, maxField)
 	return erasure{e}
 }
 

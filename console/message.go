@@ -22,8 +22,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// maxShown is the number of payload bytes that the console displays. Larger payloads cannot be
-// edited in the console.
+// maxShown is the number of bytes that the console displays of a payload, and of metadata. Larger
+// content cannot be edited in the console.
 const maxShown = 256 << 10
 
 // numbered parses the message number in the request path.
@@ -71,7 +71,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 			data["Pauses"] = c.pausesAffecting(ctx, b, d.Consumer(), d.Topic)
 		}
 		if a.Payloads && !d.Erased {
-			data["Metadata"], data["Payload"] = metadata(d.Metadata), c.readable(d)
+			data["Metadata"], data["Payload"] = limitMetadata(metadata(d.Metadata)), c.readable(d)
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Form"] = c.editForm(d)
 		}
@@ -113,19 +113,18 @@ func (c *console) readable(d detail) string {
 		}
 		msg := message.NewMessage(d.MessageID, d.Payload)
 		msg.Metadata = metadata(d.Metadata)
-		return c.cfg.Payload(topic, msg)
+		return truncate(c.cfg.Payload(topic, msg), maxFormatted)
 	}
 	payload, rest := d.Payload, ""
 	if len(payload) > maxShown {
 		payload, rest = whole(payload[:maxShown]), fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
 	}
-	var out bytes.Buffer
-	switch {
-	case !utf8.Valid(payload):
+	if !utf8.Valid(payload) {
 		const first = 512
 		return fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), payload[:min(len(payload), first)])
-	case flat(payload) && json.Indent(&out, payload, "", "  ") == nil:
-		return out.String()
+	}
+	if indented, ok := indent(payload, indentLimit(len(payload))); ok {
+		return indented + rest
 	}
 	return strings.ReplaceAll(string(payload), "\r\n", "\n") + rest
 }
@@ -139,24 +138,6 @@ func whole(text []byte) []byte {
 		text = text[:len(text)-1]
 	}
 	return text
-}
-
-// flat reports whether JSON is shallow enough to indent. Indenting deeply nested JSON multiplies
-// its size.
-func flat(payload []byte) bool {
-	const deepest = 20
-	depth := 0
-	for _, c := range payload { // brackets in strings count too, which at worst skips indenting
-		switch c {
-		case '[', '{':
-			if depth++; depth > deepest {
-				return false
-			}
-		case ']', '}':
-			depth--
-		}
-	}
-	return true
 }
 
 // editable reports whether a payload is small enough to edit and a textarea would preserve it.

@@ -24,19 +24,22 @@ var templates = func() map[string]*template.Template {
 }()
 
 var functions = template.FuncMap{
-	"text": text, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "json": asJSON, "bytes": size, "sentence": sentence, "boxof": boxOf,
+	"text": text, "sanitize": sanitize, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "bytes": size, "sentence": sentence, "boxof": boxOf,
 	"state": inbox.Finding.StateName, "failure": msgstate.DisplayError, "reusedRisk": func() string { return msgstate.ReusedRisk },
 }
 
-// text sanitizes stored data for display. It replaces invalid UTF-8, bidirectional controls, and
-// control characters other than newline and tab.
-func text(value any) string {
+// text truncates and sanitizes a stored field for display.
+func text(value any) string { return sanitize(truncate(fmt.Sprint(value), maxField)) }
+
+// sanitize replaces invalid UTF-8, bidirectional controls, and control characters other than newline
+// and tab. The caller must limit the size of value.
+func sanitize(value string) string {
 	return strings.Map(func(r rune) rune {
 		if r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
 			return '�'
 		}
 		return r
-	}, strings.ToValidUTF8(fmt.Sprint(value), "�"))
+	}, strings.ToValidUTF8(value, "�"))
 }
 
 // boxOf reports where Store.Find found a message: "inbox" or "outbox".
@@ -106,12 +109,13 @@ func size(n int64) string {
 	return fmt.Sprintf("%d KiB", n>>10)
 }
 
-// query builds a query string from pairs of name and value. It omits empty values.
+// query builds a query string from pairs of name and value. It omits empty values, and truncates
+// values that are too long for any search or filter.
 func query(pairs ...any) template.URL {
 	v := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if value := fmt.Sprint(pairs[i+1]); value != "" {
-			v.Set(fmt.Sprint(pairs[i]), value)
+			v.Set(fmt.Sprint(pairs[i]), truncate(value, maxField))
 		}
 	}
 	return template.URL(v.Encode())

@@ -12,11 +12,25 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// Alignment multiplies the size of text, so these limits apply to it.
+const (
+	// maxCell limits the bytes of a cell to whose width other rows are padded. It exceeds the length
+	// of every valid name and ID.
+	maxCell = 512
+	// maxLines limits the lines that [Multiline] indents.
+	maxLines = 200
+)
+
 // Row writes a table row. It replaces control characters, so a cell cannot break the layout.
+// It truncates long cells, except the last, which causes no padding.
 func Row(w io.Writer, cells ...any) {
 	texts := make([]string, len(cells))
 	for i, cell := range cells {
-		texts[i] = printable(fmt.Sprint(cell))
+		text := fmt.Sprint(cell)
+		if i < len(cells)-1 && len(text) > maxCell {
+			text = inbox.Clean(text, maxCell)
+		}
+		texts[i] = printable(text)
 	}
 	_, _ = fmt.Fprintln(w, strings.Join(texts, "\t"))
 }
@@ -32,8 +46,12 @@ func Field(w io.Writer, name string, value any) {
 // each further line to the value column, so that the text cannot imitate another field. It keeps
 // tabs, so w must be a [tabwriter.Writer] that strips escapes.
 func Multiline(w io.Writer, name, text string) {
-	label := name + ":"
+	label, lines := name+":", 0
 	for line := range strings.Lines(text) {
+		if lines++; lines > maxLines {
+			Row(w, "", "… use --json to see the remaining lines")
+			return
+		}
 		parts := strings.Split(strings.TrimRight(line, "\r\n"), "\t")
 		for i, part := range parts {
 			parts[i] = printable(part)

@@ -1,0 +1,90 @@
+package console
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Senders control the content of messages, so each function that formats it limits its output.
+const (
+	// maxField limits a displayed name, ID or error. Only other programs store longer ones.
+	maxField = 8 << 10
+	// maxFormatted limits indented JSON and the result of Config.Payload.
+	maxFormatted = 4 * maxShown
+)
+
+// truncate returns at most limit bytes of text, followed by the number of omitted bytes.
+func truncate(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	head := whole([]byte(text[:limit]))
+	return fmt.Sprintf("%s\n… and %d more bytes", head, len(text)-len(head))
+}
+
+// indentLimit returns the size to which indentation may expand a payload of the given size.
+func indentLimit(size int) int {
+	const base, factor = 4 << 10, 8
+	return min(base+factor*size, maxFormatted)
+}
+
+// indent formats JSON like [json.Indent], whose output is unlimited and grows with the square of the
+// nesting depth. It returns false if payload is invalid, or as soon as the output exceeds limit.
+func indent(payload []byte, limit int) (string, bool) {
+	var compact, out bytes.Buffer
+	if json.Compact(&compact, payload) != nil {
+		return "", false
+	}
+	var depth int
+	var previous byte // the last byte outside a string
+	var inString, escaped bool
+	for _, c := range compact.Bytes() {
+		if inString {
+			inString, escaped = escaped || c != '"', !escaped && c == '\\'
+		} else {
+			opened, closes := previous == '[' || previous == '{', c == ']' || c == '}'
+			if opened {
+				depth++
+			}
+			if closes {
+				depth--
+			}
+			if opened != closes || previous == ',' { // an empty array or object stays on its line
+				out.WriteByte('\n')
+				for range depth {
+					out.WriteString("  ")
+				}
+			} else if previous == ':' {
+				out.WriteByte(' ')
+			}
+			previous, inString = c, c == '"'
+		}
+		out.WriteByte(c)
+		if out.Len() > limit {
+			return "", false
+		}
+	}
+	return out.String(), true
+}
+
+// metadataView is the part of a message's metadata that the console displays.
+type metadataView struct {
+	Entries map[string]string
+	Omitted int // number of other entries
+}
+
+// limitMetadata selects entries in key order, and omits those that would exceed maxShown in total.
+func limitMetadata(all map[string]string) metadataView {
+	const markup = len("<dt></dt><dd></dd>")
+	shown, left := map[string]string{}, maxShown
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		if size := markup + len(key) + len(all[key]); size <= left {
+			shown[key] = all[key]
+			left -= size
+		}
+	}
+	return metadataView{Entries: shown, Omitted: len(all) - len(shown)}
+}

@@ -1,0 +1,31 @@
+package console
+
+import (
+	"bytes"
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func FuzzE4_IndentMatchesTheStandardLibrary(f *testing.F) {
+	for _, seed := range []string{
+		``, `{`, `1.10`, `"["`, ` [ ] `, `[[],{},[{}],""]`, `{"a":{"b":[1e400,null]},"c":{}}`, `["]]\"[,:","\\",{"\\\"":"<é>"}]`,
+	} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		var out bytes.Buffer
+		if json.Indent(&out, payload, "", "  ") != nil {
+			_, ok := indent(payload, maxFormatted)
+			require.False(t, ok)
+			return
+		}
+		want := string(bytes.TrimSpace(out.Bytes()))
+		got, ok := indent(payload, len(want))
+		require.True(t, ok)
+		require.Equal(t, want, got)
+		_, ok = indent(payload, len(want)-1)
+		require.False(t, ok)
+	})
+}
