@@ -218,7 +218,7 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		}
 		c.sample.forget()
 		fields := watermill.LogFields{
-			"user": a.User, "action": "edit", "box": b.name, "number": seq, "message_uuid": d.MessageID, "asked": changed.Asked, "changed": changed.Changed,
+			"user": a.User, "action": "edit", "box": b.name, "number": seq, "message_uuid": inbox.Clean(d.MessageID, inbox.MaxID), "asked": changed.Asked, "changed": changed.Changed,
 			"payload": change.Payload != nil, "metadata": change.Metadata != nil,
 		}
 		if err != nil {
