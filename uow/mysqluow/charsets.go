@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
 )
 
 // setCharsets sets the session's three character sets to utf8mb4.
@@ -13,7 +11,7 @@ import (
 // It changes nothing if the client's character set is not a subset of utf8mb4, because the
 // application's own text would change its meaning. The startup check rejects such a session.
 func (c *conn) setCharsets(ctx context.Context) error {
-	current, err := c.readRow(ctx, mysqlserver.CharsetsQuery)
+	current, err := c.readRow(ctx, `SELECT CAST(@@character_set_client AS BINARY), CAST(@@character_set_connection AS BINARY), CAST(@@character_set_results AS BINARY)`)
 	if err != nil || !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, current[0]) {
 		return err
 	}

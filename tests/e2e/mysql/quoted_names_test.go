@@ -54,7 +54,7 @@ func testQuotedConsumers(t *testing.T, in *inboxstore.Store) {
 
 		erased, err := in.Erase(ctx, inbox.Erasure{Consumer: name, MessageID: name})
 		require.NoError(t, err, name)
-		require.EqualValues(t, 1, erased.Messages, name)
+		require.Equal(t, 1, erased.Messages, name)
 	}
 }
 

@@ -42,7 +42,7 @@ func checkCluster(ctx context.Context, db *database.DB) []Finding {
 		return nil
 	}
 	// Ignore the error, because a proxy may reject SHOW VARIABLES.
-	settings, _ := mysqlserver.Read(db.QueryContext(ctx, mysqlserver.Query))
+	settings, _ := mysqlserver.Read(db.QueryContext(ctx, mysqlserver.Query)) //nolint:rowserrcheck // Read checks it
 	warned := slices.ContainsFunc(settings.Problems(), func(p mysqlserver.Problem) bool { return p.Check == "cluster" })
 	if settings.Cluster() == "" || warned {
 		return nil

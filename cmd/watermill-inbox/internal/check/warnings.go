@@ -46,7 +46,7 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	if err != nil || queries["notices"] == "" {
 		return nil
 	}
-	rows, err := db.QueryContext(ctx, queries["notices"])
+	rows, err := db.QueryContext(ctx, queries["notices"]) //nolint:rowserrcheck // sqlrows.Each checks it
 	if err != nil {
 		return []Finding{fail("access", fmt.Sprintf("cannot read the grants (%v)", err), "check the database log")}
 	}
