@@ -55,6 +55,7 @@ func (s *service) verifyEffects() {
 	s.run(samples, s.drain)
 	require.ElementsMatch(s.t, contents(belowLimit...), s.effects)
 	s.requireDead(slices.Concat(dead, atLimit))
+	require.Empty(s.t, s.hooks, "expired leases run no hook")
 
 	for _, s.failure = range []error{middleware.Permanent(errors.New("the card was declined")), nil} {
 		changed, err := s.in.ReplayAllDead(s.ctx, inboxstore.DeadFilter{})
