@@ -38,8 +38,10 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 			case err == nil:
 				valid = at
 			case errors.Is(err, inbox.ErrLeaseLost), time.Since(valid) >= h.d && !h.isBusy(renewing, err):
-				h.outage.Store(h.work.Class(err) == dialect.Infrastructure)
-				lose(inbox.ErrLeaseLost)
+				if renewing.Err() == nil { // otherwise the handler has returned, and the lease token decides
+					h.outage.Store(h.work.Class(err) == dialect.Infrastructure)
+					lose(inbox.ErrLeaseLost)
+				}
 				return
 			}
 		}

@@ -313,10 +313,10 @@ func TestA15_HandlerThatBlocksItsRenewalsFinishes(t *testing.T) {
 		b := newBench(t)
 		b.db.SetMaxOpenConns(1)
 		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
-			return b.work.Do(msg.Context(), func(context.Context) error {
-				time.Sleep(3 * time.Minute)
-				return nil
-			})
+			conn, err := b.db.Conn(t.Context())
+			time.AfterFunc(3*time.Minute, func() { _ = conn.Close() })
+			time.Sleep(100 * time.Second) // returns during a renewal, while the pool is still full
+			return err
 		})), "m1"))
 		b.requireRows(t, "m1 p")
 	})
@@ -344,11 +344,12 @@ func (u *unreachable) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, 
 
 func TestA15_A19_OutageCancelsALeasedHandler(t *testing.T) {
 	for name, outage := range map[string]struct {
-		fail  func(context.Context) error
-		times int
+		fail     func(context.Context) error
+		attempts []string
 	}{
-		"rejected connections": {func(context.Context) error { return driver.ErrBadConn }, 3},
-		"no response":          {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 1},
+		"rejected connections": {func(context.Context) error { return driver.ErrBadConn }, nil},
+		// This looks like a full pooler, because the database responds as soon as the handler has returned.
+		"no response": {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, []string{"1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -361,11 +362,13 @@ func TestA15_A19_OutageCancelsALeasedHandler(t *testing.T) {
 					<-msg.Context().Done()
 					return nil
 				}))
-				handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(handler)
-				for range outage.times {
+				policy := func(*message.Message) middleware.RetryPolicy { return middleware.RetryPolicy{Hold: time.Second} }
+				handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg, Retry: policy})(handler)
+				for range 3 {
 					require.ErrorIs(t, call(t, handler, "m1"), inbox.ErrLeaseLost)
+					time.Sleep(time.Minute) // outlasts any backoff
 				}
-				require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
+				require.Equal(t, outage.attempts, b.column(t, `SELECT attempts FROM inbox_failures`))
 			})
 		})
 	}
