@@ -110,6 +110,7 @@ linters:
           files: ["**/inboxstore/**", "**/outboxstore/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/internal/engine
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
@@ -155,6 +156,7 @@ linters:
           files: ["**/middleware/**", "!$test"]
           allow:
             - $gostd
+            - github.com/watermill-inbox/watermill-inbox/internal/health
             - github.com/watermill-inbox/watermill-inbox/internal/bounded
             - github.com/watermill-inbox/watermill-inbox/internal/txmark
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
@@ -245,6 +247,7 @@ linters:
             - github.com/ThreeDotsLabs/watermill/message$
             - github.com/ThreeDotsLabs/watermill/message/router/middleware
             - github.com/sony/gobreaker # the errors of Watermill's CircuitBreaker
+            - github.com/watermill-inbox/watermill-inbox/dialect
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal
             - github.com/watermill-inbox/watermill-inbox/outboxstore$
