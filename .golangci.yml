@@ -197,6 +197,7 @@ linters:
           allow:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/internal/engine
+            - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
             - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/components

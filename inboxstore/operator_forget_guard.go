@@ -112,7 +112,7 @@ func (g *forgetGuard) check(ctx context.Context) error {
 
 func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	if g.observers.include(g.consumer) {
-		return fmt.Errorf("%w: this process runs it; pause it, or close its router", ErrConsumerRunning)
+		return fmt.Errorf("%w: this process runs it; close its router, or pause it unless it reads from Kafka", ErrConsumerRunning)
 	}
 	if g.heartbeats == nil {
 		return nil
@@ -123,7 +123,7 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	}
 	for _, h := range list {
 		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
-			return fmt.Errorf("%w: host %q reported it %s ago; pause it, or stop it and wait %s", ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.Expiry)
+			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka", ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.Expiry)
 		}
 	}
 	return err

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
@@ -121,7 +122,7 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 		case engine.Check:
 			unsupported = w.Cause
 			logDatabaseUnsupported.Log(r.logger, fields)
-		case "character set":
+		case mysqlserver.CharsetCheck:
 			logDatabaseCharset.Log(r.logger, errors.New(w.Cause), fields)
 		case "lock wait": // it only delays a duplicate, and the application may need the long timeout
 			logline.Advisory(logDatabaseDisruptive).Log(r.logger, fields)

@@ -148,12 +148,13 @@ func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 		for _, id := range ids[1:] {
 			restart()
 			s.stage("order", id)
+			restartOnce := sync.OnceFunc(restart)
 			s.await("the blocked message "+id, func() bool {
 				missing := s.staged - s.stored(`state <> 'processed'`)
 				// Package kafka delays the ack of a stored message until shutdown or the hold limit. If that
 				// offset was not committed, its redelivery keeps the new message in the broker.
 				if name == "kafka_native" && missing > 0 && s.left(t, s.subscription) > missing {
-					restart()
+					restartOnce()
 				}
 				return missing == 0
 			})
