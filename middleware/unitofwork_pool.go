@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -87,10 +88,8 @@ func (r *reporter) ReportWeakIsolation(consumer string, asked, got sql.Isolation
 	return logIsolationIgnored.Err(r.Logger, fields)
 }
 
-// ReportLostContext logs the call site. It never fails the handler.
-func (r *reporter) ReportLostContext(site string) {
-	logContextLost.Log(r.Logger, watermill.LogFields{"call_site": site})
-}
+// Report logs line. It never fails the handler.
+func (r *reporter) Report(line logline.Advisory, fields map[string]any) { line.Log(r.Logger, fields) }
 
 var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
 

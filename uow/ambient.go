@@ -99,7 +99,7 @@ func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
 		w.gate.Ambient.Store(true)
 	}
 	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o.LogOnly) }
-	return ambient.Router{Options: o, Find: find, Log: w.logLostContext}
+	return ambient.Router{Options: o, Find: find, Log: w.logger()}
 }
 
 var errOtherPool = fmt.Errorf("%w for this database: the transaction in the context is on another pool; pass uow.Detach(ctx) to commit the call separately", ErrNoTransaction)
@@ -123,7 +123,7 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, logOnly bool) (ambient.Scope, 
 		case t.lostAt != "" && !logOnly:
 			return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostAt}
 		case t.lostAt != "":
-			w.logLostContext(ctx, t.lostAt) // the call stays in the transaction of that Do
+			w.logger().LostContext(ctx, t.lostAt) // the call stays in the transaction of that Do
 		}
 		return ambient.Scope{Session: c.tx.startSession(), Tx: sessionTx{c.tx}, Savepoint: c.savepoint}, nil
 	}

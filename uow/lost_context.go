@@ -25,21 +25,12 @@ func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
 		site = introspect.CallSite()
 	}
 	if inHandler {
-		w.logLostContext(ctx, site)
+		w.logger().LostContext(ctx, site)
 	}
 	return site
 }
 
-func (w *UnitOfWork) logLostContext(ctx context.Context, site string) {
-	if !w.gate.FirstAt(site) {
-		return
-	}
-	if reporter := w.gate.Reporter(); reporter != nil {
-		reporter.ReportLostContext(site)
-		return
-	}
-	ambient.LogLostContext(ctx, site)
-}
+func (w *UnitOfWork) logger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
 // call runs the callback of Do or Join, so that a lost context can be recognized by the call stack. It
 // fails if a call in the callback was refused.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -34,12 +33,6 @@ func Refuse(reason error) *Refusal { return &Refusal{reason, introspect.CallSite
 // Error begins with the site, because lists of failures shorten the middle of an error.
 func (r *Refusal) Error() string { return fmt.Sprintf("%s: %v", r.Site, r.Reason) }
 func (r *Refusal) Unwrap() error { return r.Reason }
-
-// LogLostContext logs a call site where the library has no other logger.
-func LogLostContext(ctx context.Context, site string) {
-	slog.WarnContext(ctx, "WARNING: database call lacks the transaction's context", "event", "context_lost", "call_site", site,
-		"remedy", "Pass the context of the handler or Do callback to an ambient database, or uow.Detach(ctx) to commit the call separately.")
-}
 
 // The context of a refused call may not lead to its unit of work, so the refusal is recorded for its goroutine.
 var (

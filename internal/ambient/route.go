@@ -7,8 +7,8 @@ package ambient
 import (
 	"context"
 	"database/sql"
-	"sync"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
@@ -49,8 +49,7 @@ type Router struct {
 	Options
 	// Find returns the scope of ctx, which is zero for the pool. It returns a *[Refusal] if ctx is unsuitable.
 	Find func(ctx context.Context) (Scope, error)
-	// Log logs a call site, unless it has been logged before.
-	Log func(ctx context.Context, site string)
+	Log  Logger
 }
 
 // RouterOf returns the driver adapter of a *uow.UnitOfWork, and a router for its pool. Package uow sets
@@ -64,7 +63,7 @@ func (r Router) Route(ctx context.Context) (Scope, error) {
 	if !refused {
 		return scope, err
 	}
-	if r.Log(ctx, refusal.Site); r.LogOnly {
+	if r.Log.LostContext(ctx, refusal.Site); r.LogOnly {
 		return Scope{}, nil
 	}
 	return Scope{}, refusal.enforce(ctx)
@@ -81,12 +80,7 @@ type Carrier interface {
 // Guard returns a router that refuses every call that belongs to a unit of work.
 func Guard(o Options) Router {
 	txmark.Required.Store(true)
-	var logged sync.Map
-	return Router{Options: o, Find: findBypass, Log: func(ctx context.Context, site string) {
-		if _, again := logged.LoadOrStore(site, nil); !again {
-			LogLostContext(ctx, site)
-		}
-	}}
+	return Router{Options: o, Find: findBypass, Log: Logger{Gate: connpool.Unknown()}}
 }
 
 func findBypass(ctx context.Context) (Scope, error) {

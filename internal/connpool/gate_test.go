@@ -12,6 +12,8 @@ import (
 	"weak"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // fakePool has statistics that a test sets, and records the stalls of its gate.
@@ -34,7 +36,7 @@ func (p *fakePool) gate() *Gate {
 	})
 }
 
-func (*fakePool) ReportLostContext(string) {}
+func (*fakePool) Report(logline.Advisory, map[string]any) {}
 
 func (*fakePool) ReportWeakIsolation(string, sql.IsolationLevel, sql.IsolationLevel) error {
 	return nil

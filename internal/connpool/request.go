@@ -5,6 +5,8 @@ import (
 	"context"
 	"database/sql"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 )
 
 // Request is a context that marks a handler transaction. Pass it directly to uow.UnitOfWork.Do or
@@ -45,8 +47,8 @@ type Reporter interface {
 	// ReportWeakIsolation is called before a nested Do that gets a weaker level than it asked for.
 	// An error fails that Do.
 	ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error
-	// ReportLostContext is called once for each call site that has replaced its handler's context.
-	ReportLostContext(site string)
+	// Report logs a warning about the database calls of a handler.
+	Report(line logline.Advisory, fields map[string]any)
 }
 
 type requestKey struct{}
