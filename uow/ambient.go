@@ -1,6 +1,7 @@
 package uow
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -69,7 +70,7 @@ import (
 //
 // work must come from [SQL] or [SQLX]; otherwise every call fails. For native pgx, use pgxuow.Ambient.
 func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
-	if err := work.Validate(); err != nil {
+	if err := cmp.Or(work.Validate(), ambient.CheckRuntime()); err != nil {
 		return ambient.Invalid(err)
 	}
 	std, ok := work.beginner.(stdBeginner)

@@ -52,7 +52,7 @@ func (r *Refusal) enforce(ctx context.Context) *Refusal {
 		carrier.Fail(r)
 	}
 	if inUnit, _ := introspect.Enclosing(); inUnit {
-		enforced.Store(introspect.Goroutine(), &enforcement{refusals.Add(1), r})
+		enforced.Store(goroutineID(), &enforcement{refusals.Add(1), r})
 	}
 	return r
 }
@@ -65,7 +65,7 @@ func RefusedSince(before uint64) error {
 	if refusals.Load() == before {
 		return nil
 	}
-	goroutine := introspect.Goroutine()
+	goroutine := goroutineID()
 	found, ok := enforced.Load(goroutine)
 	if !ok {
 		return nil
@@ -82,6 +82,6 @@ func RefusedSince(before uint64) error {
 // ForgetRefusals replaces [RefusedSince] after a panic, whose stack still has the frames of the callback.
 func ForgetRefusals(before uint64) {
 	if refusals.Load() != before {
-		enforced.Delete(introspect.Goroutine())
+		enforced.Delete(goroutineID())
 	}
 }

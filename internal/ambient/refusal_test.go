@@ -11,7 +11,7 @@ import (
 
 func TestRefusalLeavesNoRecord(t *testing.T) {
 	recorded := func() bool {
-		_, found := enforced.Load(introspect.Goroutine())
+		_, found := enforced.Load(goroutineID())
 		return found
 	}
 	refuse := func(ctx context.Context) error { return Refuse(ErrNoContext).enforce(ctx) }

@@ -69,6 +69,11 @@ func (r Router) Route(ctx context.Context) (Scope, error) {
 	return Scope{}, refusal.enforce(ctx)
 }
 
+// Failing returns a router whose calls fail with err.
+func Failing(err error) Router {
+	return Router{Find: func(context.Context) (Scope, error) { return Scope{}, err }}
+}
+
 // Carrier is the value of [txmark.Carried] in a context with a transaction.
 type Carrier interface {
 	// HasOpen reports whether the context's innermost transaction is open.
@@ -79,6 +84,9 @@ type Carrier interface {
 
 // Guard returns a router that refuses every call that belongs to a unit of work.
 func Guard(o Options) Router {
+	if err := CheckRuntime(); err != nil {
+		return Failing(err)
+	}
 	txmark.Required.Store(true)
 	return Router{Options: o, Find: findBypass, Log: Logger{Gate: connpool.Unknown()}}
 }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
@@ -67,7 +66,7 @@ func SavepointName() string { return "uow_" + strconv.FormatInt(savepoints.Add(1
 func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) {
 	sp := &Savepoint{SavepointOptions: opts, session: s.Session, tx: s.Tx, parent: s.Savepoint, name: SavepointName()}
 	if !opts.Outermost { // no call waits for it
-		sp.goroutine = introspect.Goroutine()
+		sp.goroutine = goroutineID()
 	}
 	err := s.Use(ctx, Read, func() (Reader, error) {
 		err := s.Tx.Exec(ctx, "SAVEPOINT "+sp.name)

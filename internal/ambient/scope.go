@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // Scope is the part of a transaction to which a call belongs. The zero value stands for the pool.
@@ -41,7 +39,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 			return nil, session.fail(ErrForeignWrite, nil)
 		}
 		// The goroutine that began two transactions has passed them on, and neither has waited for the other.
-		if sp := s.Savepoint; sp != nil && !sp.Callback && sp.foreign > 0 && statement.Kind != Read && sp.goroutine != introspect.Goroutine() {
+		if sp := s.Savepoint; sp != nil && !sp.Callback && sp.foreign > 0 && statement.Kind != Read && sp.goroutine != goroutineID() {
 			return nil, session.fail(errInterleaved, nil)
 		}
 		native, err := s.Tx.Native()
@@ -147,7 +145,7 @@ func (s Scope) mustWait(goroutine *uint64) bool {
 		case sp.ended, sp.canceled():
 			continue
 		case *goroutine == 0:
-			*goroutine = introspect.Goroutine()
+			*goroutine = goroutineID()
 		}
 		if sp.goroutine != *goroutine {
 			return true

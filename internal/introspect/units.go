@@ -64,12 +64,18 @@ func Enclosing() (unit, handler bool) {
 
 // Goroutine returns the ID of the calling goroutine, from the first line of its stack trace. It costs
 // several microseconds.
-func Goroutine() uint64 {
+func Goroutine() (uint64, error) {
 	var trace [40]byte
-	line := strings.TrimPrefix(string(trace[:runtime.Stack(trace[:], false)]), "goroutine ")
-	number, _, _ := strings.Cut(line, " ")
-	id, _ := strconv.ParseUint(number, 10, 64)
-	return id
+	return parseGoroutine(string(trace[:runtime.Stack(trace[:], false)]))
+}
+
+func parseGoroutine(trace string) (uint64, error) {
+	number, _, _ := strings.Cut(strings.TrimPrefix(trace, "goroutine "), " ")
+	id, err := strconv.ParseUint(number, 10, 64)
+	if err != nil || id == 0 {
+		return 0, fmt.Errorf("cannot read a goroutine ID from the stack trace %q of %s", trace, runtime.Version())
+	}
+	return id, nil
 }
 
 // libraries lists the prefixes of the functions that [CallSite] omits.

@@ -1,6 +1,7 @@
 package pgxuow
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -31,7 +32,7 @@ type DB struct {
 //
 // To find the code that still uses the pool, install [Guard].
 func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
-	err := work.Validate()
+	err := cmp.Or(work.Validate(), ambient.CheckRuntime())
 	if err == nil {
 		adapter, router := ambient.RouterOf(work, ambient.Apply(opts))
 		if b, ok := adapter.(beginner); ok {
@@ -39,7 +40,7 @@ func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 		}
 		err = errors.New("pgxuow: Ambient needs a unit of work from pgxuow.Pool; for database/sql, use uow.Ambient")
 	}
-	return &DB{router: ambient.Router{Find: func(context.Context) (ambient.Scope, error) { return ambient.Scope{}, err }}}
+	return &DB{router: ambient.Failing(err)}
 }
 
 // Guard returns a hook with which a pool refuses the calls that bypass a unit of work:
