@@ -6,45 +6,9 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/jmoiron/sqlx"
 )
-
-// Open returns a database whose connections are virtual. They pass each call to the transaction that
-// router finds, or to pool, so a call in a transaction needs no connection of the pool.
-func Open(pool *sql.DB, router Router) *sql.DB {
-	db := sql.OpenDB(&connector{pool: pool, router: router})
-	db.SetMaxIdleConns(math.MaxInt) // an idle virtual connection holds no real one
-	return db
-}
-
-// Invalid returns a database whose calls fail with err.
-func Invalid(err error) *sql.DB { return sql.OpenDB(&connector{fault: err}) }
-
-// Is reports whether db comes from [Open] or [Invalid].
-func Is(db *sql.DB) bool {
-	_, ok := db.Driver().(*connector)
-	return ok
-}
-
-// connector is also the database's driver. The pool's driver would open connections that bypass the router.
-type connector struct {
-	pool     *sql.DB
-	router   Router
-	fault    error
-	prepared poolStatements
-}
-
-func (c *connector) Connect(context.Context) (driver.Conn, error) { return c.Open("") }
-func (c *connector) Driver() driver.Driver                        { return c }
-
-func (c *connector) Open(string) (driver.Conn, error) {
-	if c.fault != nil {
-		return nil, c.fault
-	}
-	return &conn{db: c}, nil
-}
 
 // querier is a *sql.Conn or a *sql.Tx.
 type querier interface {
@@ -227,7 +191,10 @@ func (c *conn) IsValid() bool {
 	return true
 }
 
-func (*conn) ResetSession(context.Context) error { return nil }
+func (c *conn) ResetSession(ctx context.Context) error {
+	c.db.removeLimit(ctx)
+	return nil
+}
 
 func (c *conn) Close() error {
 	c.release()

@@ -1,0 +1,66 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"math"
+)
+
+// Open returns a database whose connections are virtual. They pass each call to the transaction that
+// router finds, or to pool, so a call in a transaction needs no connection of the pool.
+func Open(pool *sql.DB, router Router) *sql.DB {
+	c := &connector{pool: pool, router: router}
+	c.virtual = sql.OpenDB(c)
+	c.virtual.SetMaxIdleConns(math.MaxInt) // an idle virtual connection holds no real one
+	return c.virtual
+}
+
+// Invalid returns a database whose calls fail with err.
+func Invalid(err error) *sql.DB { return sql.OpenDB(&connector{fault: err}) }
+
+// Is reports whether db comes from [Open] or [Invalid].
+func Is(db *sql.DB) bool {
+	_, ok := db.Driver().(*connector)
+	return ok
+}
+
+// connector is also the database's driver. The pool's driver would open connections that bypass the router.
+type connector struct {
+	pool     *sql.DB
+	virtual  *sql.DB // the result of Open
+	router   Router
+	fault    error
+	prepared poolStatements
+}
+
+func (c *connector) Open(string) (driver.Conn, error) { return c.Connect(context.Background()) }
+func (c *connector) Driver() driver.Driver            { return c }
+
+func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
+	if c.fault != nil {
+		return nil, c.fault
+	}
+	c.removeLimit(ctx)
+	return &conn{db: c}, nil
+}
+
+// removeLimit undoes SetMaxOpenConns. With a limit, a unit of work could wait for the virtual connections of
+// calls that wait for its locks. It runs at every checkout, because database/sql does not report the change.
+func (c *connector) removeLimit(ctx context.Context) {
+	if c.virtual.Stats().MaxOpenConnections == 0 {
+		return
+	}
+	c.virtual.SetMaxOpenConns(0)
+	c.virtual.SetMaxIdleConns(math.MaxInt)
+	c.router.Log.once(ctx, logLimitIgnored, "", nil)
+	// database/sql opens connections for the calls that already wait only when a connection is discarded.
+	go func() {
+		if spare, err := c.virtual.Conn(context.WithoutCancel(ctx)); err == nil {
+			discard(spare)
+		}
+	}()
+}
+
+// discard closes conn instead of returning it to its pool.
+func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }
