@@ -74,6 +74,12 @@ func (s sessionTx) Callbacks() func() func() {
 	}
 }
 
+func (s sessionTx) Discard() {
+	if std, ok := s.t.conn.(*stdConn); ok && std.watched != nil {
+		std.watched.spoiled.Store(true)
+	}
+}
+
 func (s sessionTx) Native() (any, error) {
 	if d, ok := s.t.conn.(*deferredConn); ok {
 		if err := d.open(); err != nil {

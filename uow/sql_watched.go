@@ -22,6 +22,7 @@ type watchedConn struct {
 	watch    *halfopen.Watch
 	closing  sync.Mutex  // held during Close, which can wait for the server
 	inTx     atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
+	spoiled  atomic.Bool // Close discards the connection
 	link     atomic.Pointer[ctxlink.Link]
 	tx       atomic.Pointer[txContext]
 }
@@ -79,7 +80,7 @@ func (c *watchedConn) discard() {
 func (c *watchedConn) Close() error {
 	if c.watch != nil {
 		defer c.watch.Stop()
-		if c.watch.Closed() {
+		if c.watch.Closed() || c.spoiled.Load() {
 			c.discard()
 		}
 	}

@@ -27,6 +27,9 @@ type Transaction interface {
 	// Callbacks returns a function that removes the callbacks that are registered from now on. Its result
 	// tells them about the rollback.
 	Callbacks() (drop func() (call func()))
+	// Discard closes the connection when the transaction ends. It has no effect afterward, on SQLite, or
+	// in a joined transaction.
+	Discard()
 
 	// Native and Exec require the session's turn.
 	Native() (any, error)
@@ -59,9 +62,17 @@ var RouterOf func(work any, o Options) (beginner any, r Router)
 // Route is like Find, but logs a refusal, and then enforces it or chooses the pool.
 func (r Router) Route(ctx context.Context) (Scope, error) {
 	scope, err := r.Find(ctx)
+	if err != nil {
+		return r.reject(ctx, err)
+	}
+	return scope, nil
+}
+
+// reject returns the result of Route for an error of Find.
+func (r Router) reject(ctx context.Context, err error) (Scope, error) {
 	refusal, refused := err.(*Refusal) //nolint:errorlint // Find does not wrap it
 	if !refused {
-		return scope, err
+		return Scope{}, err
 	}
 	if r.Log.LostContext(ctx, refusal.Site); r.LogOnly {
 		return Scope{}, nil

@@ -19,22 +19,56 @@ type querier interface {
 
 // conn is a virtual connection. database/sql does not use it concurrently.
 //
-// Outside a unit of work, it keeps a real connection from its first statement until it returns to its
-// own pool. A *sql.Conn therefore stays on one session, as advisory locks require.
+// From its first statement until it returns to its own pool, it stays in one database session: that of a
+// unit of work, or that of a real connection. A *sql.Conn needs this for its settings and locks.
 type conn struct {
-	db        *connector
-	pinned    *sql.Conn
+	db *connector
+	checkout
 	tx        *sql.Tx // set while a transaction is open outside a unit of work
 	savepoint Scope   // set while a transaction is open inside a unit of work
 	bound     []*stmt // the statements whose field own is set
 }
+
+// checkout is the state of a conn until it returns to its pool.
+type checkout struct {
+	pinned   *sql.Conn
+	home     Scope // of the first statement
+	used     bool  // home is set
+	prepared bool  // a statement was prepared, possibly on a *sql.Conn
+	spoiled  bool  // the session must not be reused
+}
+
+var errMoved = errors.New("uow: the call would move a *sql.Conn to another database session, without its settings and locks; " +
+	"open and close the Conn inside the handler or Do callback and pass that context to every call, or pass uow.Detach(ctx) to every call to commit separately")
 
 // route returns the scope of a call. The statements of an open transaction ignore their context.
 func (c *conn) route(ctx context.Context) (Scope, error) {
 	if c.inTransaction() {
 		return c.savepoint, nil
 	}
-	return c.db.router.Route(ctx)
+	scope, err := c.db.router.Find(ctx)
+	switch {
+	case err != nil:
+		scope, err = c.db.router.reject(ctx, err)
+	case c.moves(scope):
+		scope, err = Scope{}, Refuse(errMoved).enforce(ctx)
+	default:
+		c.home, c.used = scope, true
+	}
+	if err != nil {
+		c.spoil() // the call may have been meant to free a lock or reset a setting
+	}
+	return scope, err
+}
+
+// moves reports whether a statement in scope would leave the session of the earlier statements.
+func (c *conn) moves(scope Scope) bool { return c.used && scope.Session != c.home.Session }
+
+// spoil keeps the real connection from returning to the pool.
+func (c *conn) spoil() {
+	if c.spoiled = true; c.home.Session != nil {
+		c.home.Tx.Discard()
+	}
 }
 
 func (c *conn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
@@ -126,7 +160,11 @@ func arguments(named []driver.NamedValue) []any {
 
 // Ping writes nothing, so it is never refused.
 func (c *conn) Ping(ctx context.Context) error {
-	if scope, _ := c.db.router.Find(ctx); scope.Session != nil {
+	scope, _ := c.db.router.Find(ctx)
+	if c.moves(scope) {
+		scope = c.home
+	}
+	if scope.Session != nil {
 		return scope.Use(ctx, Read, func() (Reader, error) { return nil, scope.Tx.Exec(ctx, "SELECT 1") })
 	}
 	return c.onPool(ctx, func() error { return c.pinned.PingContext(ctx) })
@@ -196,15 +234,21 @@ func (c *conn) ResetSession(ctx context.Context) error {
 	return nil
 }
 
+// Close follows IsValid, unless the caller has discarded the connection with [driver.ErrBadConn].
 func (c *conn) Close() error {
+	c.spoil()
 	c.release()
 	return nil
 }
 
 func (c *conn) release() {
 	c.unbind()
-	if c.pinned != nil {
+	switch {
+	case c.pinned == nil:
+	case c.spoiled:
+		discard(c.pinned)
+	default:
 		_ = c.pinned.Close() // fails only if the connection was discarded
-		c.pinned = nil
 	}
+	c.checkout = checkout{}
 }

@@ -34,13 +34,11 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 	if !c.inTransaction() {
 		scope, refusal = c.db.router.Find(ctx)
 	}
-	if refusal != nil {
+	defer func() { c.prepared = true }()
+	if refusal != nil || c.moves(scope) {
 		return s, nil
 	}
 	err := s.run(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
-	if err == nil && scope.Session == nil {
-		err = c.onPool(ctx, func() error { return nil }) // this may be the first call on a *sql.Conn
-	}
 	if err != nil {
 		_ = s.Close()
 		return nil, err
@@ -51,7 +49,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 // run calls fn with the real statement.
 func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
 	c, query := s.conn, s.shared.query
-	if scope.Session == nil && c.pinned == nil {
+	if scope.Session == nil && c.pinned == nil && !c.prepared {
 		prepared, err := s.shared.get(ctx, c.db.pool)
 		if err == nil {
 			_, err = fn(prepared)
