@@ -178,7 +178,8 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 	open = true
 	err := t.call(&t.inside, fn)
 	open = false
-	return t.conclude(ctx, err)
+	err = t.conclude(ctx, err)
+	return t.session().Explain(err)
 }
 
 // start takes a slot if ctx requests one, and begins the transaction.

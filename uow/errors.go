@@ -3,7 +3,6 @@ package uow
 import (
 	"errors"
 	"fmt"
-	"regexp"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
@@ -58,14 +57,11 @@ type OpError struct {
 
 func (e *OpError) Error() string {
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
-	if e.Op == "commit" && failedBefore.MatchString(text) {
+	if e.Op == "commit" && ambient.FailedCommit.MatchString(text) {
 		text += "; a statement failed but the callback returned nil: run statements that may fail in a nested work.Do, or avoid the error, for example with ON CONFLICT"
 	}
 	return text
 }
-
-// failedBefore matches the errors that lib/pq and pgx return for a commit after a failed statement.
-var failedBefore = regexp.MustCompile(`(?i)operation in a failed transaction|commit unexpectedly resulted in rollback`)
 
 // Unwrap returns the driver's error. If the connection was lost during COMMIT, it also returns
 // [ErrOutcomeUnknown].

@@ -189,6 +189,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	s.open = s.open[:end]
 	if err == nil {
 		err = sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
+		s.failed.Store(nil)
 	}
 	if err == nil {
 		err = s.releaseEnded(ctx, sp.tx)

@@ -47,6 +47,9 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 			return nil, err
 		}
 		reader, err := fn(native)
+		if err == nil && statement.Kind == Undo {
+			session.failed.Store(nil)
+		}
 		if err != nil && ctx.Err() != nil {
 			// SQLite has rolled back the transaction, and would commit each further statement separately.
 			// The cause is not wrapped, because the unit of work itself was not canceled.
@@ -59,11 +62,15 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 // Observe returns the error of a statement or its rows. After a serialization failure or a deadlock, it
 // makes the whole unit of work fail, because a savepoint cannot renew the snapshot or free earlier locks.
 func (s Scope) Observe(err error) error {
-	if err != nil && s.Session != nil && s.Tx.Conflicts(err) {
+	if err == nil || s.Session == nil {
+		return err
+	}
+	if s.Tx.Conflicts(err) {
 		cause := err
 		s.Session.conflict.CompareAndSwap(nil, &cause)
 	}
-	return err
+	s.Session.record(err)
+	return s.Session.Explain(err)
 }
 
 // Use calls fn in a turn, when the connection is free.
@@ -94,7 +101,7 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 	}
 	session.calls++
 	session.reader, err = fn()
-	return err
+	return session.Explain(err)
 }
 
 // Await calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.

@@ -13,8 +13,9 @@ import (
 // Session lets the users of a transaction take turns on its connection. It records a fault, which
 // prevents the commit, if their calls could not have the effect that they have on a pool.
 type Session struct {
-	turn     chan struct{}         // holds a token during a turn
-	conflict atomic.Pointer[error] // see Scope.Observe
+	turn     chan struct{}           // holds a token during a turn
+	conflict atomic.Pointer[error]   // see Scope.Observe
+	failed   atomic.Pointer[failure] // nil after a rollback to a savepoint
 
 	// The turn guards these fields.
 	reader     Reader       // the result that may still occupy the connection

@@ -27,7 +27,7 @@ type yieldingRows struct {
 	fields   []pgconn.FieldDescription
 	current  [][]byte
 	buffered [][][]byte
-	err      error // of Scan or Values
+	err      error // of the query, Scan or Values
 }
 
 // Yield implements [ambient.Reader].
@@ -42,6 +42,7 @@ func (r *yieldingRows) Yield(context.Context) error {
 	for r.Rows.Next() {
 		r.buffered = append(r.buffered, cloneRow(r.Rows.RawValues()))
 	}
+	r.observe()
 	return nil
 }
 
@@ -58,7 +59,9 @@ func (r *yieldingRows) Next() bool {
 	defer r.mu.Unlock()
 	switch {
 	case !r.yielded:
-		r.closed = !r.Rows.Next()
+		if r.closed = !r.Rows.Next(); r.closed {
+			r.observe()
+		}
 	case len(r.buffered) == 0:
 		r.closed = true
 	default:
@@ -72,15 +75,21 @@ func (r *yieldingRows) Close() {
 	defer r.mu.Unlock()
 	r.closed, r.buffered = true, nil
 	r.Rows.Close()
+	r.observe()
+}
+
+// observe reports the error of the finished query once, even if the caller never asks for it.
+func (r *yieldingRows) observe() {
+	if r.err == nil {
+		r.err = r.scope.Observe(r.Rows.Err())
+	}
 }
 
 func (r *yieldingRows) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.err != nil {
-		return r.err
-	}
-	return r.scope.Observe(r.Rows.Err())
+	r.observe()
+	return r.err
 }
 
 func (r *yieldingRows) CommandTag() pgconn.CommandTag {
