@@ -1,5 +1,5 @@
 // Package mysqlserver reads the MySQL and MariaDB settings that exist only on some servers, such as
-// those of Galera and Group Replication.
+// those of Galera and Group Replication. It also recognizes the statements that end a transaction.
 package mysqlserver
 
 import (

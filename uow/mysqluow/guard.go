@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
@@ -148,7 +149,7 @@ func (c *conn) ready(query string) error {
 	case c.reading > 0:
 		return errReading
 	}
-	words := firstWords(query)
+	words := mysqlserver.FirstWords(query)
 	c.moved = c.moved || words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" })
 	// A savepoint named uow_N shows that a unit of work has joined this transaction. From now on,
 	// reject statements that would end the transaction.
@@ -156,7 +157,7 @@ func (c *conn) ready(query string) error {
 		c.unit, c.used = true, true
 	}
 	if c.unit {
-		return refuse(words, query)
+		return mysqlserver.Refuse(words, query)
 	}
 	return nil
 }
@@ -174,7 +175,7 @@ func (c *conn) restart(ctx context.Context, query string, args []driver.NamedVal
 }
 
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	if err := c.ready(query); errors.Is(err, errCommits) && !c.used {
+	if err := c.ready(query); errors.Is(err, mysqlserver.ErrCommits) && !c.used {
 		return c.restart(ctx, query, args)
 	} else if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package mysqluow
+package mysqlserver
 
 import (
 	"testing"
@@ -13,13 +13,13 @@ func TestA5_StatementsThatCommit(t *testing.T) {
 		"drop table t", "ALTER TABLE t ADD c INT", "LOCK TABLES t WRITE", "BEGIN", "START TRANSACTION", "COMMIT", "ROLLBACK", "Rollback Work",
 		"SET autocommit=1", "SET SESSION autocommit = 0", "SET @@autocommit=1", "/*!40000 ALTER TABLE t DISABLE KEYS */", "ANALYZE TABLE t", "USE `tenant`", "GRANT SELECT ON t TO u",
 	} {
-		require.Error(t, refuse(firstWords(statement), statement), statement)
+		require.Error(t, Refuse(FirstWords(statement), statement), statement)
 	}
 	for _, statement := range []string{
 		"", " ", "/* unfinished", "--", "SELECT 1", "(SELECT 1) UNION SELECT 2", "INSERT INTO t VALUES ('TRUNCATE')", "UPDATE t SET n = 1", "CREATE TEMPORARY TABLE t (n INT)",
 		"CREATE OR REPLACE TEMPORARY TABLE t (n INT)", "DROP TEMPORARY TABLE t", "SAVEPOINT s", "ROLLBACK TO SAVEPOINT s", "ROLLBACK WORK TO s", "RELEASE SAVEPOINT s",
 		"SET @rows = 'autocommit'", "SET SESSION sql_mode = ''", "/*M! SET STATEMENT group_concat_max_len = 1 FOR */ SELECT 1", "CALL report()", "WITH a AS (SELECT 1) SELECT * FROM a", "täglich",
 	} {
-		require.NoError(t, refuse(firstWords(statement), statement), statement)
+		require.NoError(t, Refuse(FirstWords(statement), statement), statement)
 	}
 }

@@ -1,4 +1,4 @@
-package mysqluow
+package mysqlserver
 
 import (
 	"errors"
@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-var errCommits = errors.New("would implicitly commit the unit of work, even if the message later fails; run it on the pool beforehand")
+// ErrCommits is wrapped by the result of [Refuse] for a statement such as CREATE TABLE.
+var ErrCommits = errors.New("would implicitly commit the unit of work, even if the message later fails; run it on the pool beforehand")
 
-// refuse returns an error for a statement that is not allowed in a unit of work. Most of these
+// Refuse returns an error for a statement that is not allowed in a unit of work. Most of these
 // statements commit implicitly, which would commit the inbox row even if the handler later fails.
 // ROLLBACK would leave the connection in autocommit mode, and USE would change its database for
 // later transactions. See https://dev.mysql.com/doc/refman/8.4/en/implicit-commit.html
-func refuse(words [4]string, query string) error {
+func Refuse(words [4]string, query string) error {
 	switch words[0] {
 	case "USE":
 		return fmt.Errorf("mysqluow: USE in a unit of work would also affect later messages on this connection; qualify table names with the database instead: %.60s", query)
@@ -37,16 +38,16 @@ func refuse(words [4]string, query string) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("mysqluow: %s %w: %.60s", words[0], errCommits, query)
+	return fmt.Errorf("mysqluow: %s %w: %.60s", words[0], ErrCommits, query)
 }
 
 func errTransaction(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s can commit the unit of work early, even if the message later fails; remove the statement, because the unit of work begins and ends the transaction: %.60s", words[0], query)
 }
 
-// firstWords returns the first four words of a statement in upper case, skipping comments. It stops
+// FirstWords returns the first four words of a statement in upper case, skipping comments. It stops
 // at a string literal or a digit.
-func firstWords(query string) (words [4]string) {
+func FirstWords(query string) (words [4]string) {
 	for n := 0; n < len(words); {
 		query = strings.TrimLeft(query, " \t\r\n(=@:;,.`")
 		switch {
