@@ -299,6 +299,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/connpool
             - github.com/watermill-inbox/watermill-inbox/internal/ctxlink
             - github.com/watermill-inbox/watermill-inbox/internal/notify
+            - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
             - github.com/watermill-inbox/watermill-inbox/uow$
             - github.com/watermill-inbox/watermill-inbox/internal/delivery
             - github.com/watermill-inbox/watermill-inbox/internal/identity

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
@@ -16,6 +17,9 @@ import (
 // them instead of the pool of work:
 //
 //	db := uow.Ambient(work)
+//
+// In a unit of work, a repository's Commit no longer commits, so a mutex or session lock around it no longer
+// protects its writes. Read docs/repositories.md, and start with [DryRun].
 //
 // The context of each call decides where the call runs:
 //
@@ -60,13 +64,17 @@ import (
 //   - On PostgreSQL, a statement fails outside a savepoint.
 //
 // The isolation level of BeginTx is checked as for [At], and ReadOnly is not enforced. Locks and settings such as
-// SET LOCAL last until the unit of work ends, and deferred constraints are checked then. Take a session's advisory
-// lock with a context from [Detach], because a failed transaction cannot run the statement that frees it.
+// SET LOCAL last until the unit of work ends, and deferred constraints are checked then.
 //
-// # The pool
+// # Connections
 //
-// Set connection limits on the pool, and read its statistics there. Closing the result does not close the
-// pool. [sql.Conn.Raw] does not reach the pool's driver.
+// A *sql.Conn stays in the session of its first statement: that of a unit of work, or that of a pooled
+// connection. A call that belongs elsewhere is refused. After a refusal, or if the caller discards the Conn, its
+// real connection is closed. The connection of a unit of work is closed when its transaction ends, except on
+// SQLite, in a joined transaction, or if it has already ended. [sql.Conn.Raw] does not reach the pool's driver.
+//
+// Set connection limits on the pool, and read its statistics there. SetMaxOpenConns on the result is ignored with a
+// warning. Closing the result does not close the pool.
 //
 // work must come from [SQL] or [SQLX]; otherwise every call fails. For native pgx, use pgxuow.Ambient.
 func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
@@ -77,14 +85,21 @@ func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
 	if !ok {
 		return ambient.Invalid(errors.New("uow: Ambient needs a unit of work from uow.SQL or uow.SQLX; for native pgx, use pgxuow.Ambient"))
 	}
-	return ambient.Open(std.db, work.router(ambient.Apply(opts)))
+	o := ambient.Apply(opts)
+	if o.DryRun && work.dialect.Name == dialect.SQLite.Name {
+		return ambient.Invalid(errDryRunOnSQLite)
+	}
+	return ambient.Open(std.db, work.router(o))
 }
 
 // AmbientOption configures [Ambient], pgxuow.Ambient and pgxuow.Guard.
 type AmbientOption func(*ambient.Options)
 
 // LogOnly runs a call that [Ambient] would refuse because of its context on the pool, where its writes are
-// not rolled back. The call is still logged. Use LogOnly to find those calls in a running service.
+// not rolled back. The call is still logged.
+//
+// Deprecated: Use [DryRun]. LogOnly splits a handler across two connections. A call on the pool cannot see the
+// handler's earlier writes, so an update can be lost. It can also wait indefinitely for the handler's own row lock.
 func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
 func init() {
@@ -96,10 +111,10 @@ func init() {
 
 func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
-	if w.gate != nil {
+	if w.gate != nil && !o.DryRun {
 		w.gate.Ambient.Store(true)
 	}
-	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o.LogOnly) }
+	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o) }
 	return ambient.Router{Options: o, Find: find, Log: w.logger()}
 }
 
@@ -107,7 +122,7 @@ var errOtherPool = fmt.Errorf("%w for this database: the transaction in the cont
 
 // scopeOf returns the innermost transaction on the pool of w, even if it belongs to another unit of work,
 // such as the result of WithIsolation.
-func (w *UnitOfWork) scopeOf(ctx context.Context, logOnly bool) (ambient.Scope, error) {
+func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Scope, error) {
 	value := ctx.Value(contextKey{})
 	innermost, _ := value.(*carried)
 	if value == nil {
@@ -121,10 +136,13 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, logOnly bool) (ambient.Scope, 
 			continue
 		case t.done.Load():
 			return ambient.Scope{}, ambient.Refuse(errKept)
-		case t.lostAt != "" && !logOnly:
+		case t.lostAt != "" && !o.LogOnly:
 			return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostAt}
 		case t.lostAt != "":
 			w.logger().LostContext(ctx, t.lostAt) // the call stays in the transaction of that Do
+		}
+		if o.DryRun {
+			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), c.tx.observed())}, nil
 		}
 		return ambient.Scope{Session: c.tx.startSession(), Tx: sessionTx{c.tx}, Savepoint: c.savepoint}, nil
 	}

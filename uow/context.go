@@ -35,6 +35,7 @@ type tx struct {
 	refused   atomic.Pointer[ambient.Refusal] // a call with this transaction's context was refused
 	turns     atomic.Pointer[ambient.Session] // see session
 	nested    atomic.Int32                    // number of open savepoints
+	transfers atomic.Int32                    // see ambient.Unit
 	done      atomic.Bool                     // ended; contexts that outlive it can no longer use it
 
 	mu      sync.Mutex

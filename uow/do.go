@@ -126,6 +126,8 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		return cause
 	})
 	switch err = t.session().WithConflict(err); {
+	case err == nil && t.broken == nil:
+		t.end(0, true) // only a dry run has callbacks here
 	case errors.Is(t.broken, ErrEnded):
 		if err = t.settle(ctx, cause); err != nil {
 			err = &OpError{Op: "join", Err: err, Work: w}

@@ -2,6 +2,7 @@
 //
 // A [Router] chooses between the pool and a transaction for each call. A [Session] lets the calls of
 // several goroutines and savepoints share that transaction's connection. [Open] builds a *sql.DB on both.
+// In a dry run, every call runs on the pool, and an [Observer] logs what would differ.
 package ambient
 
 import (
@@ -37,7 +38,7 @@ type Transaction interface {
 }
 
 // Options holds the values of uow.AmbientOption.
-type Options struct{ LogOnly bool }
+type Options struct{ DryRun, LogOnly bool }
 
 // Apply returns the options that opts set.
 func Apply[Option ~func(*Options)](opts []Option) (o Options) {
@@ -50,7 +51,7 @@ func Apply[Option ~func(*Options)](opts []Option) (o Options) {
 // Router decides where a call runs.
 type Router struct {
 	Options
-	// Find returns the scope of ctx, which is zero for the pool. It returns a *[Refusal] if ctx is unsuitable.
+	// Find returns the scope of ctx, which has no session for the pool. It returns a *[Refusal] if ctx is unsuitable.
 	Find func(ctx context.Context) (Scope, error)
 	Log  Logger
 }
@@ -74,7 +75,10 @@ func (r Router) reject(ctx context.Context, err error) (Scope, error) {
 	if !refused {
 		return Scope{}, err
 	}
-	if r.Log.LostContext(ctx, refusal.Site); r.LogOnly {
+	if r.DryRun {
+		r.Log.once(ctx, logNotAtomic, "", nil)
+	}
+	if r.Log.LostContext(ctx, refusal.Site); r.DryRun || r.LogOnly {
 		return Scope{}, nil
 	}
 	return Scope{}, refusal.enforce(ctx)

@@ -78,7 +78,7 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 	if err != nil {
 		return Scope{}, err
 	}
-	return Scope{s.Session, s.Tx, sp}, nil
+	return Scope{Session: s.Session, Tx: s.Tx, Savepoint: sp}, nil
 }
 
 func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() != nil }

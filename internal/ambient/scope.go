@@ -14,6 +14,7 @@ type Scope struct {
 	Session   *Session
 	Tx        Transaction
 	Savepoint *Savepoint // nil at the top level
+	Observer  *Observer  // replaces the other fields in a dry run
 }
 
 // StallTimeout is how long a call waits for other code that holds the transaction but runs no statement.
@@ -63,7 +64,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 // makes the whole unit of work fail, because a savepoint cannot renew the snapshot or free earlier locks.
 func (s Scope) Observe(err error) error {
 	if err == nil || s.Session == nil {
-		return err
+		return s.Observer.Result(err)
 	}
 	if s.Tx.Conflicts(err) {
 		cause := err

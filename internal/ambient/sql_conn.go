@@ -8,6 +8,8 @@ import (
 	"fmt"
 
 	"github.com/jmoiron/sqlx"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
 
 // querier is a *sql.Conn or a *sql.Tx.
@@ -24,9 +26,10 @@ type querier interface {
 type conn struct {
 	db *connector
 	checkout
-	tx        *sql.Tx // set while a transaction is open outside a unit of work
-	savepoint Scope   // set while a transaction is open inside a unit of work
-	bound     []*stmt // the statements whose field own is set
+	tx        *sql.Tx   // set while a transaction is open outside a unit of work
+	savepoint Scope     // set while a transaction is open inside a unit of work
+	begun     *Observer // of tx, in a dry run
+	bound     []*stmt   // the statements whose field own is set
 }
 
 // checkout is the state of a conn until it returns to its pool.
@@ -36,6 +39,8 @@ type checkout struct {
 	used     bool  // home is set
 	prepared bool  // a statement was prepared, possibly on a *sql.Conn
 	spoiled  bool  // the session must not be reused
+
+	explicit, reported bool // see observeConn
 }
 
 var errMoved = errors.New("uow: the call would move a *sql.Conn to another database session, without its settings and locks; " +
@@ -44,9 +49,12 @@ var errMoved = errors.New("uow: the call would move a *sql.Conn to another datab
 // route returns the scope of a call. The statements of an open transaction ignore their context.
 func (c *conn) route(ctx context.Context) (Scope, error) {
 	if c.inTransaction() {
-		return c.savepoint, nil
+		scope := c.savepoint
+		scope.Observer = c.begun.Inside(ctx)
+		return scope, nil
 	}
 	scope, err := c.db.router.Find(ctx)
+	c.observeConn(ctx, scope)
 	switch {
 	case err != nil:
 		scope, err = c.db.router.reject(ctx, err)
@@ -59,6 +67,21 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 		c.spoil() // the call may have been meant to free a lock or reset a setting
 	}
 	return scope, err
+}
+
+// observeConn lets a dry run log the first call that a unit of work makes on a *sql.Conn. That includes a
+// detached call, because its lock would end before the commit too.
+func (c *conn) observeConn(ctx context.Context, scope Scope) {
+	if !c.db.router.DryRun || c.reported {
+		return
+	}
+	if c.explicit = c.explicit || introspect.OnSQLConn(); !c.explicit {
+		return
+	}
+	if inUnit, _ := introspect.Enclosing(); inUnit || scope.Observer != nil {
+		c.reported = true
+		c.db.router.Log.once(ctx, logConn, introspect.CallSite(), nil)
+	}
 }
 
 // moves reports whether a statement in scope would leave the session of the earlier statements.
@@ -121,11 +144,12 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	if err != nil {
 		return nil, err
 	}
+	scope.Observer.Statement(query)
 	err = c.run(ctx, scope, Classify(query, false), func(q querier) (_ Reader, err error) {
 		result, err = q.ExecContext(ctx, query, arguments(args)...)
 		return nil, err
 	})
-	return result, err
+	return result, scope.Observer.Result(err)
 }
 
 func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Rows, err error) {
@@ -133,6 +157,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 	if err != nil {
 		return nil, err
 	}
+	scope.Observer.Statement(query)
 	err = c.run(ctx, scope, Classify(query, true), func(q querier) (Reader, error) {
 		source, err := q.QueryContext(ctx, query, arguments(args)...)
 		if err != nil {
@@ -142,7 +167,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 		result = r
 		return r, nil
 	})
-	return result, err
+	return result, scope.Observer.Result(err)
 }
 
 // CheckNamedValue accepts every argument, because the real driver converts it.
@@ -189,6 +214,8 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 	if err != nil {
 		return nil, err
 	}
+	c.begun = scope.Observer
+	c.begun.Begin(level)
 	return transaction{c}, nil
 }
 
@@ -198,11 +225,12 @@ type transaction struct{ c *conn }
 func (t transaction) end() (*sql.Tx, *Savepoint) {
 	t.c.unbind()
 	tx, sp := t.c.tx, t.c.savepoint.Savepoint
-	t.c.tx, t.c.savepoint = nil, Scope{}
+	t.c.tx, t.c.savepoint, t.c.begun = nil, Scope{}, nil
 	return tx, sp
 }
 
 func (t transaction) Commit() error {
+	t.c.begun.Commit()
 	tx, sp := t.end()
 	if tx != nil {
 		return tx.Commit()

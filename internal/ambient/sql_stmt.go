@@ -33,15 +33,16 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 	scope, refusal := c.savepoint, error(nil)
 	if !c.inTransaction() {
 		scope, refusal = c.db.router.Find(ctx)
+		c.observeConn(ctx, scope)
 	}
 	defer func() { c.prepared = true }()
-	if refusal != nil || c.moves(scope) {
+	if refusal != nil && !c.db.router.DryRun || c.moves(scope) {
 		return s, nil
 	}
 	err := s.run(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
 	if err != nil {
 		_ = s.Close()
-		return nil, err
+		return nil, scope.Observer.Result(err)
 	}
 	return s, nil
 }
@@ -100,11 +101,12 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (resul
 	if err != nil {
 		return nil, err
 	}
+	scope.Observer.Statement(s.shared.query)
 	err = s.run(ctx, scope, Classify(s.shared.query, false), func(prepared *sql.Stmt) (_ Reader, err error) {
 		result, err = prepared.ExecContext(ctx, arguments(args)...)
 		return nil, err
 	})
-	return result, err
+	return result, scope.Observer.Result(err)
 }
 
 func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (result driver.Rows, err error) {
@@ -112,6 +114,7 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 	if err != nil {
 		return nil, err
 	}
+	scope.Observer.Statement(s.shared.query)
 	err = s.run(ctx, scope, Classify(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
 		source, err := prepared.QueryContext(ctx, arguments(args)...)
 		if err != nil {
@@ -121,7 +124,7 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 		result = r
 		return r, nil
 	})
-	return result, err
+	return result, scope.Observer.Result(err)
 }
 
 // database/sql calls only the methods that take a context.

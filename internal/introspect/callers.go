@@ -20,3 +20,17 @@ func Callers(yield func(function string) bool) {
 		}
 	}
 }
+
+// OnSQLConn reports whether a method of *sql.Conn has made the current call of a driver. database/sql does
+// not tell the driver.
+func OnSQLConn() bool {
+	var callers [16]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	for more := true; more; {
+		var frame runtime.Frame
+		if frame, more = frames.Next(); strings.HasPrefix(frame.Function, "database/sql.(*Conn).") {
+			return true
+		}
+	}
+	return false
+}

@@ -52,7 +52,7 @@ func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 // transaction. A context from a later call of [uow.Detach] is accepted. Guard cannot see a call without the context in
 // another goroutine, or on a connection that was acquired earlier.
 //
-// A refusal also fails the unit of work, and is logged with [log/slog]. With [uow.LogOnly], the
+// A refusal also fails the unit of work, and is logged with [log/slog]. With [uow.DryRun], the
 // call is only logged.
 //
 // pgx ignores BeforeAcquire if PrepareConn is set. To keep another hook, call both from one function.
@@ -64,7 +64,7 @@ func Guard(opts ...uow.AmbientOption) func(context.Context, *pgx.Conn) (bool, er
 	}
 }
 
-// executor is a *pgxpool.Pool or a scoped.
+// executor is a *pgxpool.Pool or a scoped. In a dry run, it is an observed.
 type executor interface {
 	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
@@ -79,7 +79,11 @@ func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 	if scope.Session != nil {
 		return ctx, scoped{scope}, nil
 	}
-	return txmark.Separate(ctx), db.pool, err // Guard need not check the call again
+	ctx = txmark.Separate(ctx) // Guard need not check the call again
+	if observer := scope.Observer; observer != nil {
+		return ctx, observed{db.pool, func(context.Context) *ambient.Observer { return observer }}, nil
+	}
+	return ctx, db.pool, err
 }
 
 // Exec is like [pgxpool.Pool.Exec].
@@ -138,7 +142,12 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 		return nil, err
 	}
 	if scope.Session == nil {
-		return db.pool.BeginTx(txmark.Separate(ctx), opts)
+		tx, err := db.pool.BeginTx(txmark.Separate(ctx), opts)
+		if err != nil || scope.Observer == nil {
+			return tx, err
+		}
+		scope.Observer.Begin(stricterLevels[opts.IsoLevel])
+		return observedTx{observed{tx, scope.Observer.Inside}, enclosing{tx}, scope.Observer}, nil
 	}
 	if err := scope.Tx.CheckIsolation(ctx, stricterLevels[opts.IsoLevel]); err != nil {
 		return nil, err

@@ -140,7 +140,7 @@ type enclosing struct{ pgx.Tx }
 // busy is an [ambient.Reader] that cannot free the connection early.
 type busy struct{ done atomic.Bool }
 
-var errBusy = txmark.Unusable(errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement"))
+var errBusy = txmark.Unusable(ambient.ErrBusy)
 
 func (b *busy) Yield(context.Context) error {
 	if !b.done.Load() {
