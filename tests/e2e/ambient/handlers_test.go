@@ -217,7 +217,7 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 				pool, err := uow.TxOr[sqlDBTX](lost, f.work, f.pool)
 				assert.NoError(t, err)
 				assert.Same(t, f.pool, pool)
-				once.Do(func() { db = f.open(t, uow.LogOnly()) }) // the first two need no ambient database
+				once.Do(func() { db = f.open(t, logOnly) }) // the first two need no ambient database
 				sites[2] = nextLine()
 				assert.NoError(t, db.exec(lost, insert(msg.UUID)))
 
@@ -302,7 +302,7 @@ func TestA26_A29_StricterLevelOfBeginIsRejected(t *testing.T) {
 // On pgxpool, the call also passes Guard.
 func TestA29_LogOnlyCommitsSeparately(t *testing.T) {
 	onDrivers(t, allDrivers[1:], func(t *testing.T, f *fixture) { // SQLite has one writer
-		db := f.open(t, uow.LogOnly())
+		db := f.open(t, logOnly)
 		require.Equal(t, errInjected, f.work.Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, db.save(ctx, "rolled back"))
 			require.NoError(t, db.save(context.Background(), "a"))

@@ -45,6 +45,8 @@ var (
 	allDrivers = []string{"sqlite", "postgres", "pgx", "mariadb", "pgxpool"}
 )
 
+var logOnly = uow.LogOnly() //nolint:staticcheck // it keeps its behavior
+
 // fixture is an empty database with a unit of work.
 type fixture struct {
 	driver string
@@ -137,7 +139,10 @@ func (f *fixture) open(t testing.TB, opts ...uow.AmbientOption) database {
 	if f.native != nil {
 		return fromPgx(pgxuow.Ambient(f.work, opts...))
 	}
-	db := f.sql(t, opts...)
+	return fromDB(f.sql(t, opts...))
+}
+
+func fromDB(db *sql.DB) database {
 	d := fromSQL(db)
 	d.begin = func(ctx context.Context) (database, error) {
 		tx, err := db.BeginTx(ctx, nil)

@@ -156,7 +156,9 @@ func TestA29_GuardRefusesThePool(t *testing.T) {
 		return pool.exec(uow.Detach(ctx), insert("a"))
 	}), uow.ErrLostContext)
 	require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
-		_, err := pgxuow.Guard(uow.LogOnly())(ctx, nil)
+		_, err := pgxuow.Guard(uow.DryRun())(ctx, nil)
+		require.NoError(t, err)
+		_, err = pgxuow.Guard(logOnly)(ctx, nil)
 		return errors.Join(err, pgxuow.Pool(f.native).(notify.Driver).ExecOnPool(ctx, "SELECT 1"))
 	}))
 	require.NoError(t, pool.exec(t.Context(), insert("b")))

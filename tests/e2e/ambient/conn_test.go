@@ -1,0 +1,133 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
+	calls := map[string]func(context.Context, *sql.Conn) error{
+		"exec":  func(ctx context.Context, c *sql.Conn) error { return fromSQL(c).exec(ctx, "SELECT 1") },
+		"query": func(ctx context.Context, c *sql.Conn) error { return c.QueryRowContext(ctx, "SELECT 1").Scan(new(int)) },
+		"prepared": func(ctx context.Context, c *sql.Conn) error {
+			stmt := must(c.PrepareContext(ctx, "SELECT 1"))
+			defer stmt.Close()
+			return stmt.QueryRowContext(ctx).Scan(new(int))
+		},
+		"begin": func(ctx context.Context, c *sql.Conn) error {
+			tx, err := c.BeginTx(ctx, nil)
+			if err != nil {
+				return err
+			}
+			return tx.Commit()
+		},
+	}
+	onDrivers(t, sqlDrivers[1:], func(t *testing.T, f *fixture) {
+		const refusal = "would move a *sql.Conn"
+		for _, db := range []*sql.DB{f.sql(t), f.sql(t, logOnly)} {
+			for name, call := range calls {
+				conn := must(db.Conn(t.Context()))
+				inUnit := func() error {
+					return f.work.Do(t.Context(), func(ctx context.Context) error {
+						_, _ = call(ctx, conn), call(ctx, conn) // a refusal fails the unit of work
+						return nil
+					})
+				}
+				require.NoError(t, call(t.Context(), conn), name)
+				require.ErrorContains(t, inUnit(), refusal, name)
+				require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return call(uow.Detach(ctx), conn) }), name)
+				require.NoError(t, conn.Close())
+
+				conn = must(db.Conn(t.Context()))
+				require.NoError(t, conn.PingContext(t.Context()))
+				require.NoError(t, inUnit(), name)
+				require.ErrorContains(t, inUnit(), refusal, name)
+				require.ErrorContains(t, call(t.Context(), conn), refusal, name)
+				require.NoError(t, conn.Close())
+			}
+		}
+		require.Zero(t, f.pool.Stats().InUse)
+	})
+}
+
+func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
+	onDrivers(t, postgresSQL, func(t *testing.T, f *fixture) {
+		db, backend := f.sql(t), 0
+		use := func(end func(*sql.Conn)) func(context.Context) error {
+			return func(ctx context.Context) error {
+				conn := must(db.Conn(ctx))
+				defer conn.Close()
+				require.NoError(t, conn.QueryRowContext(ctx, `SELECT pg_backend_pid()`).Scan(&backend))
+				end(conn)
+				return fromSQL(db).exec(ctx, insert("a"))
+			}
+		}
+		ended := func() bool { return f.count(t, fmt.Sprint("pg_stat_activity WHERE pid = ", backend)) == 0 }
+		discard := use(func(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) })
+
+		require.NoError(t, discard(t.Context()))
+		require.Eventually(t, ended, patience, tick)
+		require.NoError(t, f.work.Do(t.Context(), discard))
+		require.Eventually(t, ended, patience, tick)
+		require.ErrorIs(t, f.work.Do(t.Context(), use(func(conn *sql.Conn) {
+			_, _ = conn.ExecContext(context.Background(), `SELECT pg_advisory_unlock_all()`)
+		})), uow.ErrLostContext)
+		require.Eventually(t, ended, patience, tick, "the refused call could not free its locks")
+		require.Equal(t, []string{"a", "a"}, f.committed(t))
+
+		require.NoError(t, f.work.Do(t.Context(), use(func(*sql.Conn) {})))
+		require.False(t, ended())
+	})
+}
+
+func TestA29_LimitOfTheAmbientDatabaseIsIgnored(t *testing.T) {
+	onDrivers(t, []string{"pgx"}, func(t *testing.T, f *fixture) {
+		const limit, blocked = 2, `pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
+		limited, queue := f.sql(t), fake.NewQueue(1, 1)
+		db := fromSQL(limited)
+		require.NoError(t, db.exec(t.Context(), insert("a")))
+		limited.SetMaxOpenConns(limit)
+		var requests sync.WaitGroup
+		queue.Send("a")
+		log := f.serve(t, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", queue, func(msg *message.Message) error {
+				assert.NoError(t, db.exec(msg.Context(), markPaid))
+				for range limit {
+					requests.Go(func() { assert.NoError(t, db.exec(t.Context(), markPaid)) })
+				}
+				assert.Eventually(t, func() bool { return f.count(t, blocked) == limit }, patience, tick)
+				return db.exec(msg.Context(), markPaid)
+			})
+		})
+		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
+		requests.Wait()
+		require.Equal(t, 1, log.Count("error", "ambient_limit_ignored", "SetMaxOpenConns"))
+		require.Equal(t, 8, f.pool.Stats().MaxOpenConnections)
+
+		// A call that already waits continues when the limit is removed.
+		limited = f.sql(t)
+		first := must(limited.Conn(t.Context()))
+		limited.SetMaxOpenConns(1)
+		conns := make(chan *sql.Conn)
+		for range 2 {
+			go func() { conns <- must(limited.Conn(context.Background())) }()
+		}
+		require.Eventually(t, func() bool { return limited.Stats().WaitCount == 2 }, patience, tick)
+		require.NoError(t, first.Close())
+		for _, conn := range []*sql.Conn{<-conns, <-conns} {
+			require.NoError(t, conn.Close())
+		}
+	})
+}

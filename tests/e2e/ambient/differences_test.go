@@ -1,0 +1,193 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
+)
+
+// pattern is ordinary repository code, which a handler runs.
+type pattern struct {
+	name    string
+	drivers []string // nil means all
+
+	// The outcomes list the committed charges, and end with "failed" if the handler did.
+	pool    string
+	ambient string // "" if it is that of the pool
+
+	events string // that a dry run logs
+	unseen string // the start of the row in the guide, if a dry run cannot see the difference
+
+	before func(context.Context, *stage) // runs in a middleware
+	run    func(context.Context, *stage) error
+}
+
+// stage is the database of a pattern, in one of the three modes.
+type stage struct {
+	*fixture
+	database
+	t   *testing.T
+	std *sql.DB // nil for pgxpool
+	pgx pgxDBTX // nil for the other drivers
+
+	site  string    // that a dry run must log
+	conn  *sql.Conn // from before
+	after func()    // runs in the middleware, after the commit
+}
+
+var modes = []string{"pool", "dry run", "ambient"}
+
+func newStage(t *testing.T, driver, mode string) stage {
+	s := stage{fixture: newFixture(t, driver, 16), t: t}
+	var opts []uow.AmbientOption
+	if mode == "dry run" {
+		opts = append(opts, uow.DryRun())
+	}
+	if s.native == nil {
+		if s.std = s.pool; mode != "pool" {
+			s.std = s.sql(t, opts...)
+		}
+		s.database = fromDB(s.std)
+		return s
+	}
+	cfg := s.native.Config()
+	cfg.PrepareConn = nil
+	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(pool.Close)
+	s.work, s.pgx, s.database = uow.New(pgxuow.Pool(pool), dialect.Postgres), pool, fromPgx(pool)
+	if mode != "pool" {
+		db := pgxuow.Ambient(s.work, opts...)
+		s.pgx, s.database = db, fromPgx(db)
+	}
+	return s
+}
+
+// around is the middleware of a pattern. It sends the handler's result to done.
+func (s *stage) around(p *pattern, done chan<- error) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if s.site, s.after = "", func() {}; p.before != nil {
+				p.before(msg.Context(), s)
+			}
+			_, err := next(msg)
+			s.after()
+			done <- err
+			return nil, err
+		}
+	}
+}
+
+var findingEvent = regexp.MustCompile(`event=(?:dry_run_(\w+)|(context_lost))`)
+
+// findings returns the sorted events of a dry run, without their prefix.
+func findings(t *testing.T, log string) string {
+	var events []string
+	for line := range strings.Lines(log) {
+		if match := findingEvent.FindStringSubmatch(line); match != nil && match[1] != "not_atomic" {
+			assert.Contains(t, line, "remedy=")
+			events = append(events, match[1]+match[2])
+		}
+	}
+	slices.Sort(events)
+	return strings.Join(events, " ")
+}
+
+func TestA29_DryRunHasThePoolsResultsAndLogsTheDifferences(t *testing.T) {
+	t.Parallel()
+	for _, driver := range allDrivers[1:] {
+		for _, mode := range modes {
+			t.Run(driver+"/"+mode, func(t *testing.T) { runPatterns(t, newStage(t, driver, mode), mode) })
+		}
+	}
+}
+
+func runPatterns(t *testing.T, s stage, mode string) {
+	var p pattern
+	queue, done := fake.NewQueue(1, 1), make(chan error, 1)
+	log := s.serve(t, func(r *router.Router) {
+		once := router.Configure(queue, router.SubscriberConfig{Retry: router.Retry{Tries: 1, MaxAttempts: 1, Pauses: []time.Duration{}}})
+		r.AddConsumerHandler("billing", "orders", once, func(msg *message.Message) error { return p.run(msg.Context(), &s) }).AddMiddleware(s.around(&p, done))
+	})
+	play := func(id, want string) (logged string) {
+		_, err := s.admin.Exec(`DELETE FROM charges`)
+		require.NoError(t, err)
+		start := len(log.String())
+		queue.Send(id)
+		err = <-done
+		outcome := s.committed(t)
+		if err != nil {
+			outcome = append(outcome, "failed")
+		}
+		assert.Equal(t, want, strings.Join(outcome, " "), "%s: %v", id, err)
+		return log.String()[start:]
+	}
+	for _, p = range patterns {
+		switch {
+		case p.drivers != nil && !slices.Contains(p.drivers, s.driver):
+		case mode == "ambient" && p.ambient != "":
+			play(p.name, p.ambient)
+		case mode != "dry run":
+			play(p.name, p.pool)
+		default:
+			logged := play(p.name, p.pool)
+			assert.Equal(t, p.events, findings(t, logged), p.name)
+			assert.Equal(t, p.events != "", s.site != "" && strings.Contains(logged, s.site), "%s: call site %q in %s", p.name, s.site, logged)
+			assert.Empty(t, findings(t, play(p.name+", again", p.pool)), p.name)
+		}
+	}
+	if mode == "dry run" {
+		require.Equal(t, 1, log.Count("error", "event=dry_run_not_atomic"))
+	} else {
+		require.NotContains(t, log.String(), "dry_run")
+	}
+}
+
+func TestA29_EveryDifferenceIsLoggedOrListed(t *testing.T) {
+	guide, err := os.ReadFile("../../../docs/repositories.md")
+	require.NoError(t, err)
+	_, list, _ := strings.Cut(string(guide), "### What a dry run cannot see")
+	for _, p := range patterns {
+		if p.ambient != "" && p.events == "" {
+			assert.True(t, p.unseen != "" && strings.Contains(list, "\n| "+p.unseen), p.name)
+		}
+	}
+}
+
+func TestA29_DryRunFailsOnSQLite(t *testing.T) {
+	onDrivers(t, []string{"sqlite"}, func(t *testing.T, f *fixture) {
+		require.ErrorContains(t, f.sql(t, uow.DryRun()).Ping(), "DryRun does not work on SQLite")
+	})
+}
+
+func TestA29_DryRunLogsInSharedTransactions(t *testing.T) {
+	onDrivers(t, []string{"pgxpool"}, func(t *testing.T, f *fixture) {
+		db, queue := f.open(t, uow.DryRun()), fake.NewQueue(4, 8)
+		queue.Send(orders(8)...)
+		log := f.serve(t, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: 4}), func(msg *message.Message) error {
+				_ = db.exec(msg.Context(), violation)
+				return db.exec(msg.Context(), insert(msg.UUID))
+			})
+		})
+		require.Eventually(t, func() bool { return queue.Acks() == 8 }, patience, tick)
+		require.Equal(t, orders(8), f.committed(t))
+		require.Equal(t, "error_tolerated", findings(t, log.String()))
+	})
+}
