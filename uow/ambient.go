@@ -98,8 +98,9 @@ type AmbientOption func(*ambient.Options)
 // LogOnly runs a call that [Ambient] would refuse because of its context on the pool, where its writes are
 // not rolled back. The call is still logged.
 //
-// Deprecated: Use [DryRun]. LogOnly splits a handler across two connections. A call on the pool cannot see the
+// Deprecated: LogOnly splits a handler across two connections. A call on the pool cannot see the
 // handler's earlier writes, so an update can be lost. It can also wait indefinitely for the handler's own row lock.
+// Fix the logged calls and remove the option. For a service that still writes on the pool, use [DryRun].
 func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
 func init() {

@@ -52,7 +52,7 @@ var (
 		Event:   "dry_run_conn",
 		Message: "WARNING: dry run: *sql.Conn would behave differently",
 		Detail:  "In a handler, a *sql.Conn shares the session of the transaction, and a Conn that was used outside that transaction is refused. A session lock that the handler releases ends before its writes commit.",
-		Remedy:  "Replace session locks with SELECT ... FOR UPDATE or pg_advisory_xact_lock. Replace session settings with SET LOCAL in the handler.",
+		Remedy:  "Replace session locks with SELECT ... FOR UPDATE or pg_advisory_xact_lock. Replace session settings with SET LOCAL. Run these statements in a transaction that the handler begins.",
 	}
 	logIsolation = logline.Advisory{
 		Event:   "dry_run_isolation",

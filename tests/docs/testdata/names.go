@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -31,8 +32,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/stretchr/testify/require"
 	"github.com/uptrace/bun"
+	"github.com/uptrace/bun/dialect/pgdialect"
 	"go.opentelemetry.io/otel/exporters/prometheus"
 	"go.opentelemetry.io/otel/sdk/metric"
+	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
 
 	"github.com/watermill-inbox/watermill-inbox/console"
@@ -76,6 +79,8 @@ var (
 	config router.Config
 
 	id, order, account, url, dsn string
+	tenant, winner, loser        string
+	mu                           sync.Mutex
 	payload                      []byte
 
 	gormDB *gorm.DB
@@ -119,3 +124,5 @@ func checkSignature(http.Header, []byte) error
 func login(http.Handler) http.Handler
 func isOperator(*http.Request) bool
 func userOf(*http.Request) string
+func debitIfCovered(ctx context.Context, tx *sql.Tx, account string) error
+func isUniqueViolation(error) bool
