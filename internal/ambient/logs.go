@@ -11,7 +11,7 @@ var logContextLost = logline.Advisory{
 
 var logLimitIgnored = logline.Advisory{
 	Event:   "ambient_limit_ignored",
-	Message: "WARNING: connection limit of an ambient database is ignored",
+	Message: "WARNING: ambient database ignores its connection limit",
 	Detail:  "SetMaxOpenConns was called on the result of uow.Ambient, where a limit can deadlock handlers. Only the limit of the pool applies, and a pool is unlimited by default.",
 	Remedy:  "Call SetMaxOpenConns on the pool that you pass to uow.SQL or uow.SQLX. GORM's DB method returns the ambient database.",
 }
@@ -38,13 +38,13 @@ var (
 	}
 	logErrorTolerated = logline.Advisory{
 		Event:   "dry_run_error_tolerated",
-		Message: "WARNING: dry run: failed statement would abort the handler",
+		Message: "WARNING: dry run: handler tolerates a failed statement",
 		Detail:  "This statement failed, and the handler then succeeded. On PostgreSQL, the failure would abort the handler's transaction, and the message would become dead.",
 		Remedy:  "Avoid the error, for example with ON CONFLICT. Alternatively, run the statement in a nested work.Do, return its error from the callback, and ignore it outside.",
 	}
 	logCanceled = logline.Advisory{
 		Event:   "dry_run_canceled",
-		Message: "WARNING: dry run: canceled statement would fail the handler",
+		Message: "WARNING: dry run: statement was canceled",
 		Detail:  "The context of this statement was canceled or timed out. A handler cannot succeed after a running statement was canceled, even in a nested work.Do.",
 		Remedy:  "If the handler continues after this error, pass uow.Detach(ctx) to run the statement on the pool. Otherwise change nothing.",
 	}
