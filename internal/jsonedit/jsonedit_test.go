@@ -3,6 +3,7 @@ package jsonedit_test
 import (
 	"encoding/binary"
 	"encoding/json"
+	"strings"
 	"testing"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -58,6 +59,13 @@ func TestF6_InvalidPayloadsAreRejectedUnlessForced(t *testing.T) {
 		`{"a" 1}`:                      "line 1, column 6: unexpected '1' after a key; add a colon",
 		`{"a":1 "b":2}`:                `line 1, column 8: unexpected '"' after a value; add the missing comma`,
 		`{"a":True}`:                   "line 1, column 6: unexpected 'T'; write an object",
+		`["\u12g4"]`:                   "line 1, column 7: a string has an invalid escape sequence",
+		`["\u12`:                       "line 1, column 7: the JSON ends too early",
+		`[nul]`:                        "line 1, column 5: unexpected ']'; write an object",
+		`[01]`:                         "line 1, column 3: unexpected '1' after a value",
+		`[1e+]`:                        "line 1, column 5: unexpected ']' in a number",
+		`[-0.5E3,"\"",true,{},[]}`:     "line 1, column 24: unexpected '}' after a value",
+		strings.Repeat("[", 10001):     "line 1, column 10001: the JSON is nested too deeply",
 		`[1.]`:                         "line 1, column 4: unexpected ']' in a number",
 		`["C:\Users"]`:                 "line 1, column 6: a string has an invalid escape sequence",
 		"[\"a\nb\"]":                   `line 1, column 4: a string contains the control character '\n'`,

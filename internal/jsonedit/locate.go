@@ -1,0 +1,148 @@
+package jsonedit
+
+import "strings"
+
+// place is a position in the grammar of JSON.
+type place int
+
+const (
+	inValue place = iota
+	inString
+	inEscape
+	inNumber
+	beforeKey
+	afterKey
+	afterValue
+	afterEnd
+	tooDeep
+)
+
+const (
+	maxDepth = 10000 // as in package json
+	digits   = "0123456789"
+)
+
+// locate returns the offset and the place of the first error in text, which must be invalid JSON. The
+// errors of package json are unsuitable, because they differ between Go releases.
+func locate(text []byte) (offset int, in place) {
+	p := parser{text: text}
+	if p.value(0) {
+		p.advanceTo(afterEnd)
+	}
+	return p.at, p.in
+}
+
+// parser stops at the first byte that the grammar does not allow. Its methods then return false.
+type parser struct {
+	text []byte
+	at   int
+	in   place
+}
+
+// accept consumes the next byte if it is in set.
+func (p *parser) accept(set string) bool {
+	ok := p.at < len(p.text) && strings.IndexByte(set, p.text[p.at]) >= 0
+	if ok {
+		p.at++
+	}
+	return ok
+}
+
+// acceptRun consumes one or more bytes that are in set.
+func (p *parser) acceptRun(set string) (ok bool) {
+	for p.accept(set) {
+		ok = true
+	}
+	return ok
+}
+
+// acceptEach consumes one byte of each set.
+func (p *parser) acceptEach(sets ...string) bool {
+	for _, set := range sets {
+		if !p.accept(set) {
+			return false
+		}
+	}
+	return true
+}
+
+func (p *parser) advanceTo(in place) {
+	p.acceptRun(space)
+	p.in = in
+}
+
+func (p *parser) value(depth int) bool {
+	switch p.advanceTo(inValue); {
+	case depth == maxDepth && p.accept("{["):
+		p.at, p.in = p.at-1, tooDeep
+		return false
+	case p.accept("{"):
+		return p.list("}", func() bool { return p.key() && p.value(depth+1) })
+	case p.accept("["):
+		return p.list("]", func() bool { return p.value(depth + 1) })
+	case p.accept(`"`):
+		return p.restOfString()
+	case p.accept("t"):
+		return p.acceptEach("r", "u", "e")
+	case p.accept("f"):
+		return p.acceptEach("a", "l", "s", "e")
+	case p.accept("n"):
+		return p.acceptEach("u", "l", "l")
+	}
+	return p.number()
+}
+
+func (p *parser) list(end string, element func() bool) bool {
+	if p.acceptRun(space); p.accept(end) {
+		return true
+	}
+	for element() {
+		if p.advanceTo(afterValue); !p.accept(",") {
+			return p.accept(end)
+		}
+	}
+	return false
+}
+
+func (p *parser) key() bool {
+	if p.advanceTo(beforeKey); !p.accept(`"`) || !p.restOfString() {
+		return false
+	}
+	p.advanceTo(afterKey)
+	return p.accept(":")
+}
+
+func (p *parser) restOfString() bool {
+	const hex = digits + "abcdefABCDEF"
+	for !p.accept(`"`) {
+		switch {
+		case p.at == len(p.text) || p.text[p.at] < ' ':
+			p.in = inString
+			return false
+		case !p.accept(`\`):
+			p.at++
+		case !p.accept(`"\/bfnrt`) && !p.acceptEach("u", hex, hex, hex, hex):
+			p.in = inEscape
+			return false
+		}
+	}
+	return true
+}
+
+func (p *parser) number() bool {
+	if p.accept("-") {
+		p.in = inNumber
+	}
+	if !p.accept("0") && !p.acceptRun(digits) {
+		return false
+	}
+	p.in = inNumber
+	if p.accept(".") && !p.acceptRun(digits) {
+		return false
+	}
+	if p.accept("eE") {
+		p.accept("+-")
+		return p.acceptRun(digits)
+	}
+	return true
+}
