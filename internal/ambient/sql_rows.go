@@ -15,6 +15,10 @@ import (
 type rows struct {
 	scope Scope
 
+	// ScanColumn needs these fields.
+	origin  *sql.Rows      // source, even after it is closed
+	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
+
 	mu      sync.Mutex
 	source  *sql.Rows   // nil when it has been read or closed
 	sets    []resultSet // the first is the current set, and source is at the last
@@ -30,7 +34,7 @@ type resultSet struct {
 }
 
 func newRows(source *sql.Rows, scope Scope) *rows {
-	r := &rows{source: source, scope: scope}
+	r := &rows{source: source, origin: source, scope: scope}
 	r.sets = r.first[:0]
 	r.addSet()
 	return r

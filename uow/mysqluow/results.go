@@ -68,7 +68,7 @@ func (c *conn) rows(inner driver.Rows, err error) (driver.Rows, error) {
 		return nil, c.see(err)
 	}
 	c.reading++
-	return rows{inner, c}, nil
+	return rows{inner, c}.withColumnScanner(), nil
 }
 
 func (r rows) Next(dest []driver.Value) error { return r.seen(r.Rows.Next(dest)) }
@@ -102,6 +102,13 @@ func (r rows) ColumnTypeDatabaseTypeName(i int) string {
 		return column.ColumnTypeDatabaseTypeName(i)
 	}
 	return ""
+}
+
+func (r rows) ColumnTypeLength(i int) (length int64, ok bool) {
+	if column, has := r.Rows.(driver.RowsColumnTypeLength); has {
+		return column.ColumnTypeLength(i)
+	}
+	return 0, false
 }
 
 func (r rows) ColumnTypeNullable(i int) (nullable, ok bool) {

@@ -1,0 +1,133 @@
+package introspect
+
+import (
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// IsStandardDestination reports whether dest points to a scalar, a byte slice, a time or an [sql.Scanner].
+// Those are assigned from a [driver.Value], even by pgx, which decodes other destinations itself.
+func IsStandardDestination(dest any) bool {
+	switch dest.(type) {
+	case nil, sql.Scanner:
+		return true
+	case interface{ ScanIndexType() any }, interface{ ScanBytes([]byte) error }: // pgx's array and buffer types can be byte slices
+		return false
+	}
+	t := reflect.TypeOf(dest)
+	for t.Kind() == reflect.Pointer && t.Name() == "" { // a named pointer can point to itself
+		if t = t.Elem(); t.Implements(reflect.TypeFor[sql.Scanner]()) {
+			return true
+		}
+	}
+	switch t.Kind() {
+	case reflect.Array, reflect.Map:
+		return false
+	case reflect.Slice:
+		return t.Elem().Kind() == reflect.Uint8
+	case reflect.Struct:
+		return t.ConvertibleTo(reflect.TypeFor[time.Time]())
+	default:
+		return true
+	}
+}
+
+// DriverRows returns the driver's rows in a *sql.Rows. The field never changes, even when the rows are closed.
+func DriverRows(rows any) (driver.Rows, error) {
+	r := read(rows)
+	inner := fieldAs[driver.Rows](r, "rowsi")
+	return inner, r.err
+}
+
+// pgxTypeMap is a *pgtype.Map.
+type pgxTypeMap interface {
+	Encode(oid uint32, format int16, value any, buf []byte) ([]byte, error)
+	Scan(oid uint32, format int16, src []byte, dest any) error
+}
+
+// PGXColumn decodes the values of a column with the types that are registered on its connection.
+type PGXColumn struct {
+	types pgxTypeMap
+	oid   uint32
+}
+
+// ReadPGXColumn returns the decoder for the columns of rows that have the given database type name. The rows
+// can be wrapped or closed. No other code may use their connection during this call or [PGXColumn.Scan].
+func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
+	defer recoverAs(&err, rows)
+	inner := rows
+	for i := 0; i < maxConnWrappers && !IsPGX(inner); i++ {
+		inner = wrappedRows(inner)
+	}
+	if !IsPGX(inner) {
+		return PGXColumn{}, fmt.Errorf("%T does not belong to pgx", rows)
+	}
+	r := read(inner)
+	conn := fieldAs[any](r, "conn")
+	if r.err != nil {
+		return PGXColumn{}, r.err
+	}
+	types := callGetter(callGetter(reflect.ValueOf(conn).MethodByName("Conn")).MethodByName("TypeMap"))
+	oid, err := pgxOID(types, typeName)
+	return PGXColumn{types.Interface().(pgxTypeMap), uint32(oid)}, err
+}
+
+// pgxOID finds a type in a *pgtype.Map. pgx reports a type's name in upper case, or its OID if it is not registered.
+func pgxOID(types reflect.Value, typeName string) (uint64, error) {
+	if oid, err := strconv.ParseUint(typeName, 10, 32); err == nil {
+		return oid, nil
+	}
+	var oids []uint64
+	if t := types.MethodByName("TypeForName").Call([]reflect.Value{reflect.ValueOf(strings.ToLower(typeName))})[0]; !t.IsNil() {
+		oids = append(oids, t.Elem().FieldByName("OID").Uint())
+	}
+	for name, t := range types.Elem().FieldByName("nameToType").Seq2() { // custom types can have mixed case
+		if strings.EqualFold(name.String(), typeName) {
+			oids = append(oids, t.Elem().FieldByName("OID").Uint())
+		}
+	}
+	if oids = slices.Compact(oids); len(oids) != 1 {
+		return 0, fmt.Errorf("pgx has no unique type named %s", typeName)
+	}
+	return oids[0], nil
+}
+
+// wrappedRows returns the first rows in the fields of wrapper, or nil.
+func wrappedRows(wrapper driver.Rows) driver.Rows {
+	for _, field := range structFields(wrapper) {
+		if rows, ok := nonNil[driver.Rows](field); ok {
+			return rows
+		}
+	}
+	return nil
+}
+
+// Scan decodes a value that pgx has returned for the column.
+func (c PGXColumn) Scan(value driver.Value, dest any) error {
+	if v := reflect.ValueOf(dest); v.Kind() == reflect.Pointer && v.IsNil() {
+		return errors.New("destination pointer is nil") // the type map would panic
+	}
+	const textFormat, binaryFormat, byteaOID = 0, 1, 17
+	switch value := value.(type) {
+	case nil:
+		return c.types.Scan(c.oid, textFormat, nil, dest)
+	case string:
+		return c.types.Scan(c.oid, textFormat, []byte(value), dest)
+	case []byte:
+		if c.oid != byteaOID { // JSON or XML
+			return c.types.Scan(c.oid, textFormat, value, dest)
+		}
+	}
+	encoded, err := c.types.Encode(c.oid, binaryFormat, value, []byte{})
+	if err != nil {
+		return err
+	}
+	return c.types.Scan(c.oid, binaryFormat, encoded, dest)
+}

@@ -1,0 +1,24 @@
+//go:build go1.27
+
+package mysqluow
+
+import "database/sql/driver"
+
+// withColumnScanner adds [driver.RowsColumnScanner] if the wrapped rows implement it.
+func (r rows) withColumnScanner() driver.Rows {
+	if scanner, ok := r.Rows.(driver.RowsColumnScanner); ok {
+		return scanningRows{r, scanner}
+	}
+	return r
+}
+
+type scanningRows struct {
+	rows
+	scanner driver.RowsColumnScanner
+}
+
+func (r scanningRows) NextRow() error { return r.seen(r.scanner.NextRow()) }
+
+func (r scanningRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
+	return r.scanner.ScanColumn(scanCtx, i, dest)
+}
