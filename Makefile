@@ -113,7 +113,7 @@ test-release: ## Test the browser, installation, the release script, other broke
 
 # tests/internal/gotest/entries.go lists the entries. The umask lets the servers' unprivileged users read what micromamba installs.
 .PHONY: test-matrix
-test-matrix: ## Test on other server versions and on clusters; needs micromamba, and Maven for Kafka: ONLY=regexp
+test-matrix: ## Test on other Go releases, server versions and clusters; needs micromamba, and Maven for Kafka: ONLY=regexp
 	@umask 022 && go run ./tests/internal/gotest -matrix -only '$(value ONLY)' -- -parallel 4 -count=1 -shuffle=on $(TEST_FLAGS)
 
 .PHONY: lint

@@ -16,7 +16,7 @@ jobs:
       image: golang:1.26-bookworm
       options: --init --shm-size=1g # the tests kill processes, whose children an init process must reap
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - &trust
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
@@ -36,12 +36,28 @@ jobs:
       GOWORK: "off"
       GOTOOLCHAIN: local
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: "1.25"
       - run: go build ./...
       - run: go vet ./...
+
+  other-go:
+    if: ${{ github.event_name != 'workflow_dispatch' }} # the job "matrix" includes these entries
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container: *debian
+    strategy:
+      fail-fast: false
+      matrix:
+        go: ["1.25", "1.27"]
+    steps:
+      - uses: actions/checkout@v7
+      - *trust
+      - run: apt-get update && apt-get install -y bzip2
+      - uses: mamba-org/setup-micromamba@v3
+      - run: make test-matrix ONLY=go-${{ matrix.go }}
 
   matrix:
     if: ${{ github.event_name == 'workflow_dispatch' }}
@@ -49,8 +65,8 @@ jobs:
     timeout-minutes: 150
     container: *debian
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - *trust
       - run: apt-get update && apt-get install -y bzip2 mariadb-server maven default-jdk-headless
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: make test-matrix

@@ -45,6 +45,9 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 			if b.cached { // t.TempDir reads this variable, and package services gives it a new value in every run
 				cmd.Env = append(cmd.Env, "GOTMPDIR=")
 			}
+			if p.toolchain != "" { // an inherited GOROOT belongs to another release
+				cmd.Env = append(cmd.Env, "GOTOOLCHAIN="+p.toolchain, "GOROOT=")
+			}
 			cmd.Env = append(cmd.Env, workspace)
 			commands[b] = cmd
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -61,11 +62,18 @@ type entry struct {
 	overlap bool
 	// realKafka omits the tests whose function calls kafkatest.NewFake, but not kafkatest.New.
 	realKafka bool
+	toolchain string // value of GOTOOLCHAIN; default: the current Go release
+	// library adds the packages of the library's module to dirs, except those in notLibrary.
+	library bool
+	oldest  bool // use the versions in the library's go.mod instead of the workspace
 }
 
 var entries = []entry{
 	postgresSuites("12"),
 	postgresSuites("18"),
+	// The workspace needs a newer Go than the library.
+	{name: "go-1.25", toolchain: "go1.25.10", servers: []release{postgres("18")}, library: true, short: true, oldest: true},
+	{name: "go-1.27", toolchain: "go1.27.3", servers: []release{postgres("18")}, library: true, short: true, dirs: []string{"tests/e2e/ambient"}},
 	mysqlSuites("8.0.21"),
 	mysqlSuites("8.4"),
 	mysqlSuites("9"),
@@ -83,6 +91,21 @@ var entries = []entry{
 	kafkaFaults(services.NewestKafka),
 	{name: "newest", servers: []release{rabbitMQ, redis, moto, postgres("18"), mysql("8.4")}, dirs: []string{"tests/e2e/brokers"}, files: "/newest_", tagged: true},
 	{name: "other", servers: []release{postgres("18"), rabbitMQ, mysql("8.4"), galera}, tagged: true},
+}
+
+// notLibrary matches the packages of the library's module that need RabbitMQ, or test the manual or the test tools.
+var notLibrary = regexp.MustCompile(`^(router/rabbitmq|tests/(docs|internal|services)|internal/testutil)(/|$)`)
+
+// resolve returns the entry with all of its directories, and the packages with the entry's build settings.
+func (e entry) resolve(p packages) (entry, packages) {
+	e.dirs, p.builds, p.toolchain = slices.Clone(e.dirs), maps.Clone(p.builds), e.toolchain
+	for _, importPath := range p.paths {
+		if dir := strings.TrimPrefix(importPath, library+"/"); e.library && p.modules[dir] == "." && !notLibrary.MatchString(dir) {
+			e.dirs = append(e.dirs, dir)
+			p.builds[importPath] = build{oldest: e.oldest}
+		}
+	}
+	return e, p
 }
 
 // withoutServer matches the subtests that use no database server.

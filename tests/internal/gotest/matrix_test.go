@@ -41,6 +41,29 @@ func TestOnlySelectsEntries(t *testing.T) {
 	assert.ErrorContains(t, err, "ONLY is not a regular expression")
 }
 
+func TestGoEntriesRunTheLibraryWithTheirRelease(t *testing.T) {
+	all, err := plan{}.list("../../..")
+	require.NoError(t, err)
+	for version, workspace := range map[string]string{"1.25": "GOWORK=off", "1.27": "GOWORK="} {
+		selected, err := selectEntries("go-" + version)
+		require.NoError(t, err)
+		e, found := selected[0].resolve(all)
+		assert.Subset(t, e.dirs, []string{"uow", "internal/jsonedit", "tests/storetest"})
+		assert.NotContains(t, e.dirs, "router/rabbitmq")
+		assert.NotContains(t, e.dirs, "router/kafka")
+
+		flags, paths, err := e.tests(found.files)
+		require.NoError(t, err)
+		commands := found.commands(flags, paths)
+		require.Len(t, commands, 1)
+		for _, cmd := range commands {
+			assert.Subset(t, cmd.Environ(), []string{"GOTOOLCHAIN=" + e.toolchain, workspace})
+		}
+		assert.Contains(t, e.toolchain, "go"+version+".")
+	}
+	assert.False(t, all.builds[library+"/uow"].oldest, "later entries use the workspace")
+}
+
 func TestFailedEntryDoesNotStopTheMatrix(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()

@@ -18,8 +18,10 @@ type packages struct {
 	paths  []string         // import paths, in starting order
 	builds map[string]build // by import path
 
-	files []testFile // of the whole repository
-	meter *meter     // optional
+	files     []testFile        // of the whole repository
+	modules   map[string]string // the module's directory, by package directory
+	toolchain string            // optional value of GOTOOLCHAIN
+	meter     *meter            // optional
 }
 
 // testFile is a file of tests.
@@ -71,7 +73,7 @@ func (p plan) list(root string) (packages, error) {
 		}
 		return nil
 	})
-	found := packages{root: root, builds: map[string]build{}, files: files}
+	found := packages{root: root, builds: map[string]build{}, files: files, modules: modules}
 	for _, dir := range slices.Concat(slowFirst, dirs) {
 		importPath := path.Join(library, dir)
 		if !slices.Contains(dirs, dir) || !p.includes(dir) || slices.Contains(found.paths, importPath) {
