@@ -73,8 +73,9 @@ import (
 // real connection is closed. The connection of a unit of work is closed when its transaction ends, except on
 // SQLite, in a joined transaction, or if it has already ended. [sql.Conn.Raw] does not reach the pool's driver.
 //
-// Set connection limits on the pool, and read its statistics there. SetMaxOpenConns on the result is ignored with a
-// warning. Closing the result does not close the pool.
+// Set connection limits on the pool, and read its statistics there. SetMaxOpenConns on the result logs a warning.
+// It limits only the statements outside units of work that are not detached, and cannot be reset to 0.
+// Closing the result does not close the pool.
 //
 // work must come from [SQL] or [SQLX]; otherwise every call fails. For native pgx, use pgxuow.Ambient.
 func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {

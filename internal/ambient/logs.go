@@ -9,10 +9,10 @@ var logContextLost = logline.Advisory{
 	Remedy:  "Pass the message's context through the calls in the call_site field, or uow.Detach(ctx) to commit the call separately.",
 }
 
-var logLimitIgnored = logline.Advisory{
-	Event:   "ambient_limit_ignored",
-	Message: "WARNING: ambient database ignores its connection limit",
-	Detail:  "SetMaxOpenConns was called on the result of uow.Ambient, where a limit can deadlock handlers. Only the limit of the pool applies, and a pool is unlimited by default.",
+var logLimitMisplaced = logline.Advisory{
+	Event:   "ambient_limit_misplaced",
+	Message: "WARNING: connection limit is on the ambient database",
+	Detail:  "SetMaxOpenConns was called on the result of uow.Ambient. That limit does not apply to the transactions of handlers, to detached calls, or to the library.",
 	Remedy:  "Call SetMaxOpenConns on the pool that you pass to uow.SQL or uow.SQLX. GORM's DB method returns the ambient database.",
 }
 

@@ -35,10 +35,11 @@ type conn struct {
 // checkout is the state of a conn until it returns to its pool.
 type checkout struct {
 	pinned   *sql.Conn
-	home     Scope // of the first statement
-	used     bool  // home is set
-	prepared bool  // a statement was prepared, possibly on a *sql.Conn
-	spoiled  bool  // the session must not be reused
+	slot     <-chan struct{} // see limit.acquire
+	home     Scope           // of the first statement
+	used     bool            // home is set
+	prepared bool            // a statement was prepared, possibly on a *sql.Conn
+	spoiled  bool            // the session must not be reused
 
 	explicit, reported bool // see observeConn
 }
@@ -60,13 +61,22 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 		scope, err = c.db.router.reject(ctx, err)
 	case c.moves(scope):
 		scope, err = Scope{}, Refuse(errMoved).enforce(ctx)
-	default:
-		c.home, c.used = scope, true
+	case !c.used:
+		return scope, c.settleIn(ctx, scope)
 	}
 	if err != nil {
 		c.spoil() // the call may have been meant to free a lock or reset a setting
 	}
 	return scope, err
+}
+
+// settleIn records the scope of the first statement.
+func (c *conn) settleIn(ctx context.Context, scope Scope) (err error) {
+	if c.slot, err = c.db.limit.acquire(ctx); err != nil {
+		return err
+	}
+	c.home, c.used = scope, true
+	return nil
 }
 
 // observeConn lets a dry run log the first call that a unit of work makes on a *sql.Conn. That includes a
@@ -257,8 +267,14 @@ func (c *conn) IsValid() bool {
 	return true
 }
 
+// ResetSession begins a checkout.
 func (c *conn) ResetSession(ctx context.Context) error {
-	c.db.removeLimit(ctx)
+	if db := c.db; db.virtual.Stats().MaxOpenConnections > 0 { // database/sql does not report a new limit
+		db.router.Log.once(ctx, logLimitMisplaced, "", nil)
+		if !db.router.DryRun {
+			db.limit.takeFrom(db.virtual)
+		}
+	}
 	return nil
 }
 
@@ -277,6 +293,9 @@ func (c *conn) release() {
 		discard(c.pinned)
 	default:
 		_ = c.pinned.Close() // fails only if the connection was discarded
+	}
+	if c.slot != nil {
+		<-c.slot
 	}
 	c.checkout = checkout{}
 }

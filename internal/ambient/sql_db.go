@@ -31,6 +31,7 @@ type connector struct {
 	virtual  *sql.DB // the result of Open
 	router   Router
 	fault    error
+	limit    limit
 	prepared poolStatements
 }
 
@@ -41,25 +42,8 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	if c.fault != nil {
 		return nil, c.fault
 	}
-	c.removeLimit(ctx)
-	return &conn{db: c}, nil
-}
-
-// removeLimit undoes SetMaxOpenConns. With a limit, a unit of work could wait for the virtual connections of
-// calls that wait for its locks. It runs at every checkout, because database/sql does not report the change.
-func (c *connector) removeLimit(ctx context.Context) {
-	if c.virtual.Stats().MaxOpenConnections == 0 {
-		return
-	}
-	c.virtual.SetMaxOpenConns(0)
-	c.virtual.SetMaxIdleConns(math.MaxInt)
-	c.router.Log.once(ctx, logLimitIgnored, "", nil)
-	// database/sql opens connections for the calls that already wait only when a connection is discarded.
-	go func() {
-		if spare, err := c.virtual.Conn(context.WithoutCancel(ctx)); err == nil {
-			discard(spare)
-		}
-	}()
+	opened := &conn{db: c}
+	return opened, opened.ResetSession(ctx)
 }
 
 // discard closes conn instead of returning it to its pool.

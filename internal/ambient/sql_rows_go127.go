@@ -40,7 +40,7 @@ func (r *rows) scanSource(i int, dest any) (streaming bool, err error) {
 	if !r.streaming() {
 		return false, nil
 	}
-	targets := slices.Repeat([]any{discard{}}, len(r.current))
+	targets := slices.Repeat([]any{skipColumn{}}, len(r.current))
 	targets[i] = dest
 	if err := r.source.Scan(targets...); err != nil {
 		// database/sql adds the column's index and name again.
@@ -49,9 +49,9 @@ func (r *rows) scanSource(i int, dest any) (streaming bool, err error) {
 	return true, nil
 }
 
-type discard struct{}
+type skipColumn struct{}
 
-func (discard) Scan(any) error { return nil }
+func (skipColumn) Scan(any) error { return nil }
 
 // scanBuffered scans a column after Yield. The result must equal that of scanSource, because another
 // goroutine can cause a Yield at any time.

@@ -3,7 +3,7 @@ package logline
 // RiskEvents lists the event of every [Risk] and [Advisory], sorted. A router cannot collect them from the
 // declarations, because a program need not import every package. tests/docs checks the list.
 var RiskEvents = []string{
-	"ambient_limit_ignored",
+	"ambient_limit_misplaced",
 	"aws_deduplication_id_missing",
 	"aws_message_invalid",
 	"backlog_under_former_name",

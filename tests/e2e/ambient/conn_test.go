@@ -1,6 +1,7 @@
 package ambient
 
 import (
+	"time"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -92,7 +93,7 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 	})
 }
 
-func TestA29_LimitOfTheAmbientDatabaseIsIgnored(t *testing.T) {
+func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 	onDrivers(t, []string{"pgx"}, func(t *testing.T, f *fixture) {
 		const limit, blocked = 2, `pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
 		limited, queue := f.sql(t), fake.NewQueue(1, 1)
@@ -108,15 +109,20 @@ func TestA29_LimitOfTheAmbientDatabaseIsIgnored(t *testing.T) {
 					requests.Go(func() { assert.NoError(t, db.exec(t.Context(), markPaid)) })
 				}
 				assert.Eventually(t, func() bool { return f.count(t, blocked) == limit }, patience, tick)
+				assert.NoError(t, db.exec(uow.Detach(msg.Context()), insert("audit")))
+				request, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+				defer cancel()
+				assert.ErrorIs(t, inGoroutine(func() error { return db.exec(request, "SELECT 1") }), context.DeadlineExceeded, "requests are still limited")
 				return db.exec(msg.Context(), markPaid)
 			})
 		})
 		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
 		requests.Wait()
-		require.Equal(t, 1, log.Count("error", "ambient_limit_ignored", "SetMaxOpenConns"))
+		require.NoError(t, db.exec(t.Context(), markPaid))
+		require.Equal(t, 1, log.Count("error", "ambient_limit_misplaced", "SetMaxOpenConns"))
 		require.Equal(t, 8, f.pool.Stats().MaxOpenConnections)
 
-		// A call that already waits continues when the limit is removed.
+		// A call that already waits continues when database/sql loses the limit.
 		limited = f.sql(t)
 		first := must(limited.Conn(t.Context()))
 		limited.SetMaxOpenConns(1)
