@@ -69,9 +69,14 @@ import (
 // # Connections
 //
 // A *sql.Conn stays in the session of its first statement: that of a unit of work, or that of a pooled
-// connection. A call that belongs elsewhere is refused. After a refusal, or if the caller discards the Conn, its
-// real connection is closed. The connection of a unit of work is closed when its transaction ends, except on
-// SQLite, in a joined transaction, or if it has already ended. [sql.Conn.Raw] does not reach the pool's driver.
+// connection. A call that belongs elsewhere is refused. [sql.Conn.Raw] does not reach the pool's driver.
+//
+// The real connection is closed if the caller discards the Conn, or may be unable to reset its session:
+//
+//   - A call on the Conn is refused, or cannot run because the transaction has failed.
+//   - The Conn was opened without the context of the unit of work that uses it.
+//
+// A unit of work closes that connection when its transaction ends. It cannot do so on SQLite, or in a joined transaction.
 //
 // Set connection limits on the pool, and read its statistics there. SetMaxOpenConns on the result logs a warning.
 // It limits only the statements outside units of work that are not detached, and cannot be reset to 0.
@@ -97,7 +102,7 @@ func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
 type AmbientOption func(*ambient.Options)
 
 // LogOnly runs a call that [Ambient] would refuse because of its context on the pool, where its writes are
-// not rolled back. The call is still logged.
+// not rolled back. The call is still logged. A *sql.Conn follows the context of each call, so it can change its session.
 //
 // Deprecated: LogOnly splits a handler across two connections. A call on the pool cannot see the
 // handler's earlier writes, so an update can be lost. It can also wait indefinitely for the handler's own row lock.

@@ -9,7 +9,8 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // querier is a *sql.Conn or a *sql.Tx.
@@ -32,85 +33,13 @@ type conn struct {
 	bound     []*stmt   // the statements whose field own is set
 }
 
-// checkout is the state of a conn until it returns to its pool.
-type checkout struct {
-	pinned   *sql.Conn
-	slot     <-chan struct{} // see limit.acquire
-	home     Scope           // of the first statement
-	used     bool            // home is set
-	prepared bool            // a statement was prepared, possibly on a *sql.Conn
-	spoiled  bool            // the session must not be reused
-
-	explicit, reported bool // see observeConn
-}
-
-var errMoved = errors.New("uow: the call would move a *sql.Conn to another database session, without its settings and locks; " +
-	"open and close the Conn inside the handler or Do callback and pass that context to every call, or pass uow.Detach(ctx) to every call to commit separately")
-
-// route returns the scope of a call. The statements of an open transaction ignore their context.
-func (c *conn) route(ctx context.Context) (Scope, error) {
-	if c.inTransaction() {
-		scope := c.savepoint
-		scope.Observer = c.begun.Inside(ctx)
-		return scope, nil
-	}
-	scope, err := c.db.router.Find(ctx)
-	c.observeConn(ctx, scope)
-	switch {
-	case err != nil:
-		scope, err = c.db.router.reject(ctx, err)
-	case c.moves(scope):
-		scope, err = Scope{}, Refuse(errMoved).enforce(ctx)
-	case !c.used:
-		return scope, c.settleIn(ctx, scope)
-	}
-	if err != nil {
-		c.spoil() // the call may have been meant to free a lock or reset a setting
-	}
-	return scope, err
-}
-
-// settleIn records the scope of the first statement.
-func (c *conn) settleIn(ctx context.Context, scope Scope) (err error) {
-	if c.slot, err = c.db.limit.acquire(ctx); err != nil {
-		return err
-	}
-	c.home, c.used = scope, true
-	return nil
-}
-
-// observeConn lets a dry run log the first call that a unit of work makes on a *sql.Conn. That includes a
-// detached call, because its lock would end before the commit too.
-func (c *conn) observeConn(ctx context.Context, scope Scope) {
-	if !c.db.router.DryRun || c.reported {
-		return
-	}
-	if c.explicit = c.explicit || introspect.OnSQLConn(); !c.explicit {
-		return
-	}
-	if inUnit, _ := introspect.Enclosing(); inUnit || scope.Observer != nil {
-		c.reported = true
-		c.db.router.Log.once(ctx, logConn, introspect.CallSite(), nil)
-	}
-}
-
-// moves reports whether a statement in scope would leave the session of the earlier statements.
-func (c *conn) moves(scope Scope) bool { return c.used && scope.Session != c.home.Session }
-
-// spoil keeps the real connection from returning to the pool.
-func (c *conn) spoil() {
-	if c.spoiled = true; c.home.Session != nil {
-		c.home.Tx.Discard()
-	}
-}
-
 func (c *conn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
 
 // run calls fn with the transaction of scope, or with the real connection.
 func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
 	switch {
 	case scope.Session != nil:
-		return scope.Run(ctx, statement, func(native any) (Reader, error) {
+		err := scope.Run(ctx, statement, func(native any) (Reader, error) {
 			switch tx := native.(type) {
 			case *sql.Tx:
 				return fn(tx)
@@ -119,6 +48,10 @@ func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn fun
 			}
 			return nil, fmt.Errorf("uow: Ambient cannot use a transaction of type %T", native)
 		})
+		if c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
+			c.spoil() // as after a refusal
+		}
+		return err
 	case c.tx != nil:
 		_, err := fn(c.tx)
 		return err
@@ -259,43 +192,4 @@ func (t transaction) Rollback() error {
 		return tx.Rollback()
 	}
 	return sp.Rollback(sp.Until)
-}
-
-// IsValid is the only call that database/sql makes when the connection returns to its pool.
-func (c *conn) IsValid() bool {
-	c.release()
-	return true
-}
-
-// ResetSession begins a checkout.
-func (c *conn) ResetSession(ctx context.Context) error {
-	if db := c.db; db.virtual.Stats().MaxOpenConnections > 0 { // database/sql does not report a new limit
-		db.router.Log.once(ctx, logLimitMisplaced, "", nil)
-		if !db.router.DryRun {
-			db.limit.takeFrom(db.virtual)
-		}
-	}
-	return nil
-}
-
-// Close follows IsValid, unless the caller has discarded the connection with [driver.ErrBadConn].
-func (c *conn) Close() error {
-	c.spoil()
-	c.release()
-	return nil
-}
-
-func (c *conn) release() {
-	c.unbind()
-	switch {
-	case c.pinned == nil:
-	case c.spoiled:
-		discard(c.pinned)
-	default:
-		_ = c.pinned.Close() // fails only if the connection was discarded
-	}
-	if c.slot != nil {
-		<-c.slot
-	}
-	c.checkout = checkout{}
 }

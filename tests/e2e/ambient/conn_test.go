@@ -1,6 +1,7 @@
 package ambient
 
 import (
+	"errors"
 	"time"
 	"context"
 	"database/sql"
@@ -37,7 +38,7 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 	}
 	onDrivers(t, sqlDrivers[1:], func(t *testing.T, f *fixture) {
 		const refusal = "would move a *sql.Conn"
-		for _, db := range []*sql.DB{f.sql(t), f.sql(t, logOnly)} {
+db := f.sql(t)
 			for name, call := range calls {
 				conn := must(db.Conn(t.Context()))
 				inUnit := func() error {
@@ -57,8 +58,10 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 				require.ErrorContains(t, inUnit(), refusal, name)
 				require.ErrorContains(t, call(t.Context(), conn), refusal, name)
 				require.NoError(t, conn.Close())
+
+conn = must(f.sql(t, logOnly).Conn(t.Context()))
+require.NoError(t, errors.Join(call(t.Context(), conn), inUnit(), inUnit(), conn.Close()), name)
 			}
-		}
 		require.Zero(t, f.pool.Stats().InUse)
 	})
 }
@@ -86,6 +89,19 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 			_, _ = conn.ExecContext(context.Background(), `SELECT pg_advisory_unlock_all()`)
 		})), uow.ErrLostContext)
 		require.Eventually(t, ended, patience, tick, "the refused call could not free its locks")
+		require.Error(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			return use(func(conn *sql.Conn) {
+				_, _ = db.ExecContext(ctx, violation)
+				_, _ = conn.ExecContext(ctx, `SELECT pg_advisory_unlock_all()`)
+			})(ctx)
+		}))
+		require.Eventually(t, ended, patience, tick, "the aborted transaction could not free its locks")
+		outer := must(db.Conn(t.Context()))
+		defer outer.Close()
+		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			return outer.QueryRowContext(ctx, `SELECT pg_backend_pid()`).Scan(&backend)
+		}))
+		require.Eventually(t, ended, patience, tick, "the Conn can no longer reset its session")
 		require.Equal(t, []string{"a", "a"}, f.committed(t))
 
 		require.NoError(t, f.work.Do(t.Context(), use(func(*sql.Conn) {})))
