@@ -53,6 +53,10 @@ func Aborted(err error) bool {
 	if errors.As(err, &guard) {
 		return true
 	}
+	var pgdriver interface{ Field(code byte) string }
+	if errors.As(err, &pgdriver) {
+		return pgdriver.Field('C') == "25P02"
+	}
 	var server interface{ SQLState() string }
 	return errors.As(err, &server) && server.SQLState() == "25P02"
 }

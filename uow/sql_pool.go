@@ -47,6 +47,9 @@ type watchedPool struct {
 	ignoresContext bool
 	unwatched      atomic.Int32 // running calls of [unwatched]
 	backends       backends
+
+	identify   sync.Once
+	hidesAbort bool // see watchedConn
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.
@@ -66,6 +69,8 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	if conn.native = nativeConn(conn.Conn); p.ignoresContext {
 		p.backends.add(conn.native)
 	}
+	p.identify.Do(func() { p.hidesAbort = introspect.IsPGDriver(conn.native) })
+	conn.hidesAbort = p.hidesAbort
 	conn.watch = p.monitor.Watch(ctx, conn)
 	conn.watch.SetKind(p.kind)
 	return conn, nil

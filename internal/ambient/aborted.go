@@ -21,7 +21,8 @@ type failure struct {
 // aborts reports whether err comes from PostgreSQL, and is not the result of an earlier failure.
 func aborts(err error) bool {
 	var server interface{ SQLState() string }
-	return errors.As(err, &server) && !dialect.Aborted(err)
+	var pgdriver interface{ Field(code byte) string }
+	return (errors.As(err, &server) || errors.As(err, &pgdriver)) && !dialect.Aborted(err)
 }
 
 // FailedCommit matches the errors that lib/pq and pgx return for a commit after a failed statement.

@@ -1,14 +1,14 @@
 package ambient
 
 import (
-	"errors"
-	"time"
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
@@ -38,30 +38,30 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 	}
 	onDrivers(t, sqlDrivers[1:], func(t *testing.T, f *fixture) {
 		const refusal = "would move a *sql.Conn"
-db := f.sql(t)
-			for name, call := range calls {
-				conn := must(db.Conn(t.Context()))
-				inUnit := func() error {
-					return f.work.Do(t.Context(), func(ctx context.Context) error {
-						_, _ = call(ctx, conn), call(ctx, conn) // a refusal fails the unit of work
-						return nil
-					})
-				}
-				require.NoError(t, call(t.Context(), conn), name)
-				require.ErrorContains(t, inUnit(), refusal, name)
-				require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return call(uow.Detach(ctx), conn) }), name)
-				require.NoError(t, conn.Close())
-
-				conn = must(db.Conn(t.Context()))
-				require.NoError(t, conn.PingContext(t.Context()))
-				require.NoError(t, inUnit(), name)
-				require.ErrorContains(t, inUnit(), refusal, name)
-				require.ErrorContains(t, call(t.Context(), conn), refusal, name)
-				require.NoError(t, conn.Close())
-
-conn = must(f.sql(t, logOnly).Conn(t.Context()))
-require.NoError(t, errors.Join(call(t.Context(), conn), inUnit(), inUnit(), conn.Close()), name)
+		db := f.sql(t)
+		for name, call := range calls {
+			conn := must(db.Conn(t.Context()))
+			inUnit := func() error {
+				return f.work.Do(t.Context(), func(ctx context.Context) error {
+					_, _ = call(ctx, conn), call(ctx, conn) // a refusal fails the unit of work
+					return nil
+				})
 			}
+			require.NoError(t, call(t.Context(), conn), name)
+			require.ErrorContains(t, inUnit(), refusal, name)
+			require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return call(uow.Detach(ctx), conn) }), name)
+			require.NoError(t, conn.Close())
+
+			conn = must(db.Conn(t.Context()))
+			require.NoError(t, conn.PingContext(t.Context()))
+			require.NoError(t, inUnit(), name)
+			require.ErrorContains(t, inUnit(), refusal, name)
+			require.ErrorContains(t, call(t.Context(), conn), refusal, name)
+			require.NoError(t, conn.Close())
+
+			conn = must(f.sql(t, logOnly).Conn(t.Context()))
+			require.NoError(t, errors.Join(call(t.Context(), conn), inUnit(), inUnit(), conn.Close()), name)
+		}
 		require.Zero(t, f.pool.Stats().InUse)
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/uptrace/bun/dialect/mysqldialect"
 	"github.com/uptrace/bun/dialect/pgdialect"
 	"github.com/uptrace/bun/dialect/sqlitedialect"
+	"github.com/uptrace/bun/driver/pgdriver"
 	"github.com/uptrace/bun/schema"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -23,6 +24,7 @@ import (
 	"gorm.io/gorm"
 	"gorm.io/gorm/logger"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -156,5 +158,34 @@ func TestA29_OtelsqlTracesThePool(t *testing.T) {
 			}
 		}
 		require.Subset(t, children, []string{"sql.conn.exec", "sql.conn.query"})
+	})
+}
+
+// That driver returns nil when the server answers COMMIT with ROLLBACK.
+func TestA29_AbortedTransactionFailsWithBunsDriver(t *testing.T) {
+	onDrivers(t, []string{"postgres"}, func(t *testing.T, f *fixture) {
+		pool := otelsql.OpenDB(pgdriver.NewConnector(pgdriver.WithDSN(f.admin.DSN)))
+		defer pool.Close()
+		f.work = uow.New(uow.SQL(pool), f.admin.Dialect)
+		err := f.work.Do(t.Context(), func(ctx context.Context) error {
+			_ = driverTx(ctx).exec(ctx, violation)
+			return nil
+		})
+		require.True(t, dialect.Aborted(err), err)
+
+		require.Error(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			require.NoError(t, driverTx(ctx).exec(ctx, insert("a")))
+			_, err := driverTx(ctx).query(ctx, selectCharges) // open rows must not hide the state
+			return err
+		}))
+
+		db := f.open(t)
+		require.ErrorContains(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			_ = db.exec(ctx, violation)
+			return nil
+		}), "not-null constraint")
+		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return db.save(ctx, "b") }))
+		require.Equal(t, []string{"b"}, f.committed(t))
+		require.Zero(t, pool.Stats().InUse)
 	})
 }
