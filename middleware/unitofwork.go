@@ -275,7 +275,7 @@ func (r *txRunner) awaitRetry(err error) error {
 	}
 	if ran && reachable && !dialect.DiskFailure(err) {
 		if r.lost++; r.lost >= lostConnections {
-			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods and for writes that the database does not permit: %w", r.lost, err)
+			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods, canceled statements and writes that the database does not permit: %w", r.lost, err)
 		}
 	}
 	if r.delays == nil {

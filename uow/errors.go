@@ -58,7 +58,7 @@ type OpError struct {
 func (e *OpError) Error() string {
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
 	if e.Op == "commit" && ambient.FailedCommit.MatchString(text) {
-		text += "; a statement failed but the callback returned nil: run statements that may fail in a nested work.Do, or avoid the error, for example with ON CONFLICT"
+		text += "; a statement failed but the callback returned nil: " + ambient.ToleratedRemedy
 	}
 	return text
 }

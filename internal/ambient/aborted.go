@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
+	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
@@ -14,8 +16,9 @@ import (
 
 // failure is a statement that has aborted the transaction.
 type failure struct {
-	err  error
-	site string
+	err    error
+	site   string
+	harmed atomic.Bool // a later call has failed because of it
 }
 
 // aborts reports whether err comes from PostgreSQL, and is not the result of an earlier failure.
@@ -31,17 +34,25 @@ var FailedCommit = regexp.MustCompile(`(?i)operation in a failed transaction|com
 // record notes the error of a statement. Its rows can report the same error several times.
 func (s *Session) record(err error) {
 	if last := s.failed.Load(); aborts(err) && (last == nil || !errors.Is(err, last.err)) {
-		s.failed.Store(&failure{err, introspect.CallSite()})
+		s.failed.Store(&failure{err: err, site: introspect.CallSite()})
 	}
 }
 
-// Explain adds the failed statement to the error of an aborted transaction. s may be nil.
+// Explain adds the failed statement to the error of an aborted transaction, even if the application has
+// replaced that error. s may be nil.
 func (s *Session) Explain(err error) error {
 	if s == nil || err == nil {
 		return err
 	}
 	cause := s.failed.Load()
-	if cause == nil || errors.As(err, new(abortedError)) || !dialect.Aborted(err) && !FailedCommit.MatchString(err.Error()) {
+	if cause == nil {
+		return err
+	}
+	text := fmt.Sprint(err) // err may be a nil pointer
+	if dialect.Aborted(err) || FailedCommit.MatchString(text) {
+		cause.harmed.Store(true)
+	}
+	if !cause.harmed.Load() || strings.Contains(text, abortedText) {
 		return err
 	}
 	return abortedError{err, cause}
@@ -54,9 +65,16 @@ type abortedError struct {
 }
 
 func (e abortedError) Error() string {
-	return fmt.Sprintf("%s: uow: this statement aborted the transaction (%v); %s: %v", e.cause.site, e.cause.err, toleratedRemedy, e.err)
+	text := fmt.Sprintf("%s: %s (%v): %v", e.cause.site, abortedText, e.cause.err, e.err)
+	if strings.Contains(text, ToleratedRemedy) { // from uow.OpError
+		return text
+	}
+	return text + "; " + ToleratedRemedy
 }
 
 func (e abortedError) Unwrap() error { return e.err }
 
-const toleratedRemedy = "use ON CONFLICT, or return its error from a nested work.Do and ignore it outside"
+const abortedText = "uow: this statement aborted the transaction"
+
+// ToleratedRemedy says how to continue after a failed statement.
+const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"
