@@ -118,7 +118,11 @@ func init() {
 
 func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
-	if w.gate != nil && !o.DryRun {
+	switch {
+	case w.gate == nil:
+	case o.DryRun:
+		w.gate.DryRun.Store(true)
+	default:
 		w.gate.Ambient.Store(true)
 	}
 	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o) }

@@ -11,7 +11,7 @@ import (
 // with a remedy:
 //
 //   - a call without the context
-//   - a Commit, a transaction without a Commit, or a stricter isolation level
+//   - a Commit, a transaction without a Commit, or another isolation level
 //   - on PostgreSQL, a failed statement in a unit of work that then succeeds
 //   - a call on a *sql.Conn, a canceled statement, or a statement that would be refused
 //

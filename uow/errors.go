@@ -41,7 +41,7 @@ var (
 var (
 	errNone        = fmt.Errorf("%w; use the context that Do passes to its callback, or the message context in a handler with the unit of work middleware (leased mode has no transaction)", ErrNoTransaction)
 	errEndedInside = fmt.Errorf("%w: the callback committed or rolled it back directly; return nil to commit or an error to roll back instead", ErrEnded)
-	errKept        = fmt.Errorf("%w, but its context is still in use; pass uow.Detach(ctx) to goroutines and to code that runs after the commit", ErrEnded)
+	errKept        = fmt.Errorf("%w, but its context is still in use; pass uow.Detach(ctx) to goroutines and to code that runs after the commit, with context.WithoutCancel if they outlive the handler", ErrEnded)
 )
 
 // OpError reports a failure to begin, join, commit or roll back a transaction, as opposed to the

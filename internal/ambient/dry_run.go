@@ -61,21 +61,21 @@ func (o *Observer) report(line logline.Advisory, cause error) { o.log.once(o.ctx
 // ErrBusy is the error for a statement during a batch or copy of native pgx.
 var ErrBusy = errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement")
 
-var setsIsolation = regexp.MustCompile(`(?i)^\s*SET\s+TRANSACTION\s+ISOLATION\b`)
+var setsIsolation = regexp.MustCompile(`(?i)^\s*SET\s+TRANSACTION\s+ISOLATION\s+LEVEL\s+(REPEATABLE|SERIALIZABLE)`)
 
 // Statement checks a statement before it runs.
 func (o *Observer) Statement(query string) {
 	switch {
 	case o == nil:
 	case o.unit.Transfers.Load() > 0:
-		o.report(logRefused, ErrBusy)
+		o.report(logRejected, ErrBusy)
 	case Classify(query, false).Kind == Control:
-		o.report(logRefused, errControl)
+		o.report(logRejected, errControl)
 	case setsIsolation.MatchString(query):
 		o.report(logIsolation, nil)
 	case o.unit.MySQL:
 		if err := mysqlserver.Refuse(mysqlserver.FirstWords(query), query); err != nil {
-			o.report(logRefused, err)
+			o.report(logRejected, err)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func (o *Observer) Transfer() (end func()) {
 		return func() {}
 	}
 	if o.unit.Transfers.Add(1) > 1 {
-		o.report(logRefused, ErrBusy)
+		o.report(logRejected, ErrBusy)
 	}
 	return sync.OnceFunc(func() { o.unit.Transfers.Add(-1) })
 }
@@ -103,12 +103,20 @@ func (o *Observer) Result(err error) error {
 	return err
 }
 
+// Abandon checks a query whose rows are closed before their end. Close does not report a cancellation.
+func (o *Observer) Abandon() {
+	if o != nil {
+		_ = o.Result(o.ctx.Err())
+	}
+}
+
 // Begin checks a transaction that the repository has begun.
 func (o *Observer) Begin(level sql.IsolationLevel) {
 	if o == nil {
 		return
 	}
-	if level > max(o.unit.Level, sql.LevelReadCommitted) {
+	// A stricter level is a difference too: a lock no longer lets the next statement see the latest rows.
+	if max(level, sql.LevelReadCommitted) != max(o.unit.Level, sql.LevelReadCommitted) {
 		o.report(logIsolation, nil)
 	}
 	o.unit.AfterSuccess(func() {

@@ -5,8 +5,8 @@ import "github.com/watermill-inbox/watermill-inbox/internal/logline"
 var logContextLost = logline.Advisory{
 	Event:   "context_lost",
 	Message: "WARNING: database call lacks the transaction's context",
-	Detail:  "A handler did not pass the context of its transaction. An ambient database refuses the call. With Do, TxOr or a dry run, its writes are not rolled back, so a retry repeats them. Each path of calls is logged once.",
-	Remedy:  "Pass the message's context through the calls in the call_site field, or uow.Detach(ctx) to commit the call separately.",
+	Detail:  "A call did not get the context of its transaction, or that transaction has ended or is on another pool. An ambient database refuses the call. With Do, TxOr or a dry run, its writes are not rolled back, so a retry repeats them. Each path of calls is logged once.",
+	Remedy:  "Pass the message's context through the calls in the call_site field, or uow.Detach(ctx) to commit the call separately. A detached call cannot see the handler's writes, and waits for its row locks.",
 }
 
 var logLimitMisplaced = logline.Advisory{
@@ -27,8 +27,8 @@ var (
 	logCommit = logline.Advisory{
 		Event:   "dry_run_commit",
 		Message: "WARNING: dry run: Commit would not commit",
-		Detail:  "In a handler, this Commit only releases a savepoint. Other connections see its writes after the handler has returned. A mutex or other lock that is released before then no longer protects them.",
-		Remedy:  "If a lock surrounds this transaction, use SELECT ... FOR UPDATE or pg_advisory_xact_lock instead, or take the lock in a middleware. Move code that needs the committed data to uow.AfterCommit. Otherwise change nothing.",
+		Detail:  "In a handler, this Commit only releases a savepoint. Other connections see its writes after the handler has returned, so a mutex or session lock no longer protects them. SET LOCAL lasts until then, and deferred constraints are checked then.",
+		Remedy:  "Replace a lock around this transaction with SELECT ... FOR UPDATE at Read Committed, or move it to a middleware. Reset local settings before Commit. Move code that needs the committed data to uow.AfterCommit or another handler. See docs/repositories.md.",
 	}
 	logRollback = logline.Advisory{
 		Event:   "dry_run_rollback",
@@ -40,30 +40,30 @@ var (
 		Event:   "dry_run_error_tolerated",
 		Message: "WARNING: dry run: handler tolerates a failed statement",
 		Detail:  "This statement failed, and the handler then succeeded. On PostgreSQL, the failure would abort the handler's transaction, and the message would become dead.",
-		Remedy:  "Avoid the error, for example with ON CONFLICT. Alternatively, run the statement in a nested work.Do, return its error from the callback, and ignore it outside.",
+		Remedy:  "Avoid the error, for example with ON CONFLICT. Alternatively, when you remove uow.DryRun, run the statement in a nested work.Do, return its error from the callback, and ignore it outside.",
 	}
 	logCanceled = logline.Advisory{
 		Event:   "dry_run_canceled",
 		Message: "WARNING: dry run: statement was canceled",
 		Detail:  "The context of this statement was canceled or timed out. A handler cannot succeed after a running statement was canceled, even in a nested work.Do.",
-		Remedy:  "If the handler continues after this error, pass uow.Detach(ctx) to run the statement on the pool. Otherwise change nothing.",
+		Remedy:  "If the handler must continue after this error, pass uow.Detach(ctx) to run the statement on the pool. A detached call cannot see the handler's writes, and waits for its row locks.",
 	}
 	logConn = logline.Advisory{
 		Event:   "dry_run_conn",
 		Message: "WARNING: dry run: *sql.Conn would behave differently",
 		Detail:  "In a handler, a *sql.Conn shares the session of the transaction, and a Conn that was used outside that transaction is refused. A session lock that the handler releases ends before its writes commit.",
-		Remedy:  "Replace session locks with SELECT ... FOR UPDATE or pg_advisory_xact_lock. Replace session settings with SET LOCAL. Run these statements in a transaction that the handler begins.",
+		Remedy:  "Replace a session lock with SELECT ... FOR UPDATE in a transaction at Read Committed, or move it to a middleware. Apply and reset settings in a transaction that the handler begins. See docs/repositories.md.",
 	}
 	logIsolation = logline.Advisory{
 		Event:   "dry_run_isolation",
 		Message: "WARNING: dry run: isolation level would not apply",
-		Detail:  "A transaction inside a handler is a savepoint, and has the isolation level of the handler.",
-		Remedy:  "Set SubscriberConfig.Isolation to the level that this call needs. Outside handlers, pass uow.At to work.Do.",
+		Detail:  "A transaction inside a handler is a savepoint, and has the isolation level of the handler. Above Read Committed, a statement after a lock still reads the handler's old snapshot.",
+		Remedy:  "Choose one level for all of the handler's transactions, and set SubscriberConfig.Isolation, or uow.At for work.Do. Above Read Committed, UPDATE a row instead of only taking a lock.",
 	}
-	logRefused = logline.Advisory{
-		Event:   "dry_run_refused",
-		Message: "WARNING: dry run: statement would be refused",
+	logRejected = logline.Advisory{
+		Event:   "dry_run_rejected",
+		Message: "WARNING: dry run: statement would be rejected",
 		Detail:  "This statement cannot run in the transaction of a handler.",
-		Remedy:  "Follow the advice in the error, or pass uow.Detach(ctx) to run the statement on the pool.",
+		Remedy:  "Follow the advice in the error, or run the statement in a leased handler.",
 	}
 )

@@ -78,7 +78,7 @@ func (r Router) reject(ctx context.Context, err error) (Scope, error) {
 	if r.DryRun {
 		r.Log.once(ctx, logNotAtomic, "", nil)
 	}
-	if r.Log.LostContext(ctx, refusal.Site); r.DryRun || r.LogOnly {
+	if r.Log.once(ctx, logContextLost, refusal.Site, refusal.Reason); r.DryRun || r.LogOnly {
 		return Scope{}, nil
 	}
 	return Scope{}, refusal.enforce(ctx)

@@ -132,6 +132,7 @@ func (r *rows) Close() error {
 	defer r.mu.Unlock()
 	source := r.source
 	if r.source = nil; source != nil {
+		r.scope.Observer.Abandon()
 		return r.scope.Observe(source.Close())
 	}
 	return r.err

@@ -20,6 +20,8 @@ type Gate struct {
 	Lost atomic.Int32
 	// Ambient is set once the application has created an ambient database on the pool.
 	Ambient atomic.Bool
+	// DryRun is set instead if that database leaves every call on the pool.
+	DryRun atomic.Bool
 
 	sites sync.Map // see FirstAt
 	stats func() Stats

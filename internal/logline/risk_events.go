@@ -24,7 +24,7 @@ var RiskEvents = []string{
 	"dry_run_error_tolerated",
 	"dry_run_isolation",
 	"dry_run_not_atomic",
-	"dry_run_refused",
+	"dry_run_rejected",
 	"dry_run_rollback",
 	"handler_error_swallowed",
 	"handler_hidden_by_watermill",

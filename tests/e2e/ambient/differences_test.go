@@ -1,8 +1,11 @@
 package ambient
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
+	"errors"
+	"log"
 	"os"
 	"regexp"
 	"slices"
@@ -190,4 +193,41 @@ func TestA29_DryRunLogsInSharedTransactions(t *testing.T) {
 		require.Equal(t, orders(8), f.committed(t))
 		require.Equal(t, "error_tolerated", findings(t, log.String()))
 	})
+}
+
+// Without a handler, the lines go to the default logger, so this test cannot run in parallel.
+func TestA29_DryRunLogsOutsideHandlers(t *testing.T) {
+	var out bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&out)
+	s := newStage(t, "pgx", "dry run")
+	logged := func(err error) string {
+		defer out.Reset()
+		require.NoError(t, err)
+		return findings(t, out.String())
+	}
+	write := func(ctx context.Context) error { return s.exec(ctx, insert("a")) }
+
+	require.Empty(t, logged(s.save(t.Context(), "a")))
+	require.Equal(t, "context_lost", logged(s.work.Do(t.Context(), func(context.Context) error { return s.work.Do(context.Background(), write) })))
+	require.Equal(t, "commit isolation", logged(s.work.Do(t.Context(), func(ctx context.Context) error {
+		return s.save(ctx, "a")
+	}, uow.At(sql.LevelRepeatableRead))))
+
+	tx := must(s.pool.Begin())
+	require.Equal(t, "error_tolerated", logged(errors.Join(s.work.Join(t.Context(), tx, func(ctx context.Context) error {
+		_ = s.exec(ctx, violation)
+		return nil
+	}), tx.Commit())))
+
+	require.Equal(t, "canceled", logged(s.work.Do(t.Context(), func(ctx context.Context) error {
+		ctx, cancel := context.WithCancel(ctx)
+		r := must(s.query(ctx, selectCharges))
+		cancel()
+		_ = r.close()
+		return nil
+	})))
+
+	require.NoError(t, uow.NewMemory().Do(t.Context(), write))
+	require.Contains(t, out.String(), "the transaction in the context is on another pool")
 }

@@ -229,16 +229,24 @@ var patterns = []pattern{
 		return errors.Join(tx.exec(ctx, `INSERT INTO charges VALUES (current_setting('app.tenant'))`), tx.commit(ctx))
 	}},
 
-	// Refused statements.
-	{name: "BEGIN in SQL", drivers: postgresDrivers, pool: "a", ambient: "failed", events: "refused", run: func(ctx context.Context, s *stage) error {
+	{name: "SET LOCAL and its reset", drivers: postgresDrivers, pool: "a", events: "commit", run: func(ctx context.Context, s *stage) error {
+		tx := must(s.begin(ctx))
+		assert.NoError(s.t, tx.exec(ctx, `SELECT set_config('search_path', 'acme', true)`))
+		assert.NoError(s.t, tx.exec(ctx, `SET LOCAL search_path TO DEFAULT`))
+		s.site = nextLine()
+		return errors.Join(tx.commit(ctx), s.exec(ctx, insert("a")))
+	}},
+
+	// Rejected statements.
+	{name: "BEGIN in SQL", drivers: postgresDrivers, pool: "a", ambient: "failed", events: "rejected", run: func(ctx context.Context, s *stage) error {
 		s.site = nextLine()
 		return s.exec(ctx, "BEGIN; "+insert("a")+"; COMMIT")
 	}},
-	{name: "TRUNCATE on MariaDB", drivers: []string{"mariadb"}, ambient: "failed", events: "refused", run: func(ctx context.Context, s *stage) error {
+	{name: "TRUNCATE on MariaDB", drivers: []string{"mariadb"}, ambient: "failed", events: "rejected", run: func(ctx context.Context, s *stage) error {
 		s.site = nextLine()
 		return s.exec(ctx, `TRUNCATE charges`)
 	}},
-	{name: "statement during a batch", drivers: nativeOnly, pool: "a b", ambient: "failed", events: "refused", run: func(ctx context.Context, s *stage) error {
+	{name: "statement during a batch", drivers: nativeOnly, pool: "a b", ambient: "failed", events: "rejected", run: func(ctx context.Context, s *stage) error {
 		defer s.batch(ctx, insert("a")).Close()
 		s.site = nextLine()
 		return s.exec(ctx, insert("b"))
@@ -254,6 +262,9 @@ var patterns = []pattern{
 	}},
 	{name: "remote reader", pool: "a", ambient: "failed", unseen: "A write that another connection", run: func(ctx context.Context, s *stage) error {
 		return errors.Join(s.exec(ctx, insert("a")), s.admin.QueryRow(selectCharges).Scan(new(string)))
+	}},
+	{name: "detached reader", pool: "a payout", ambient: "a payout payout", unseen: "A detached call", run: func(ctx context.Context, s *stage) error {
+		return errors.Join(s.exec(ctx, insert("a")), s.payOnce(ctx), s.payOnce(uow.Detach(ctx)))
 	}},
 	{name: "now", drivers: postgresDrivers, pool: "true", ambient: "false", unseen: "SQL that depends", run: func(ctx context.Context, s *stage) error {
 		assert.NoError(s.t, s.exec(ctx, `INSERT INTO charges VALUES (now())`))

@@ -80,7 +80,7 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 				"statement":   func(ctx context.Context) error { return db.exec(ctx, insert("a")) },
 				"query":       func(ctx context.Context) error { _, err := db.list(ctx); return errors.New(err.Error()) },
 				"transaction": func(ctx context.Context) error { return db.save(ctx, "a") },
-				"own error": func(ctx context.Context) error { _ = db.exec(ctx, insert("a")); return errInjected },
+				"own error":   func(ctx context.Context) error { _ = db.exec(ctx, insert("a")); return errInjected },
 				"publish":     f.publish,
 			} {
 				ignore := func(ctx context.Context) error {
@@ -91,7 +91,7 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 					err := f.work.Do(t.Context(), run)
 					for _, part := range []string{cause, site, "ON CONFLICT", "nested work.Do"} {
 						require.ErrorContains(t, err, part, name)
-					require.Equal(t, 1, strings.Count(err.Error(), part), name)
+						require.Equal(t, 1, strings.Count(err.Error(), part), name)
 					}
 				}
 			}
