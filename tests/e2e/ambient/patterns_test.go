@@ -266,7 +266,7 @@ var patterns = []pattern{
 	{name: "detached reader", pool: "a payout", ambient: "a payout payout", unseen: "A detached call", run: func(ctx context.Context, s *stage) error {
 		return errors.Join(s.exec(ctx, insert("a")), s.payOnce(ctx), s.payOnce(uow.Detach(ctx)))
 	}},
-	{name: "now", drivers: postgresDrivers, pool: "true", ambient: "false", unseen: "SQL that depends", run: func(ctx context.Context, s *stage) error {
+	{name: "now", drivers: postgresDrivers, pool: "true", ambient: "false", unseen: "`now()`", run: func(ctx context.Context, s *stage) error {
 		assert.NoError(s.t, s.exec(ctx, `INSERT INTO charges VALUES (now())`))
 		time.Sleep(time.Millisecond)
 		return s.exec(ctx, `UPDATE charges SET order_id = (order_id <> now()::text)::text`)
