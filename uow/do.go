@@ -125,7 +125,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		cause = t.call(ctx, fn)
 		return cause
 	})
-	switch err = t.session().WithConflict(err); {
+	switch err = t.session().WithConflict(t.session().Explain(err)); {
 	case err == nil && t.broken == nil:
 		t.end(0, true) // only a dry run has callbacks here
 	case errors.Is(t.broken, ErrEnded):
@@ -215,6 +215,9 @@ func (t *ownTx) conclude(ctx context.Context, err error) error {
 		if err == nil {
 			err = fault
 		}
+	}
+	if err == nil && t.session().HidesAbort() {
+		_, err = t.conn.Exec(ctx, "SELECT 1")
 	}
 	if err != nil {
 		return t.abort(ctx, t.session().WithConflict(err))

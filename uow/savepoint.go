@@ -46,7 +46,6 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 		}
 		err = fmt.Errorf("uow: release savepoint: %w", err)
 	}
-	err = t.session().Explain(err)
 	if lost := sp.restore(ctx); lost != nil {
 		return errors.Join(err, lost)
 	}

@@ -286,12 +286,6 @@ func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, e
 
 // Commit commits the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Commit(ctx context.Context) error {
-	if c.watched != nil && c.watched.hidesAbort {
-		if _, err := c.tx.ExecContext(ctx, "SELECT 1"); err != nil {
-			_ = c.Rollback(ctx)
-			return mapEnded(err)
-		}
-	}
 	err := c.end(ctx, c.tx.Commit)
 	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)

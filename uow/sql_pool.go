@@ -47,9 +47,6 @@ type watchedPool struct {
 	ignoresContext bool
 	unwatched      atomic.Int32 // running calls of [unwatched]
 	backends       backends
-
-	identify   sync.Once
-	hidesAbort bool // see watchedConn
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.
@@ -69,8 +66,6 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	if conn.native = nativeConn(conn.Conn); p.ignoresContext {
 		p.backends.add(conn.native)
 	}
-	p.identify.Do(func() { p.hidesAbort = introspect.IsPGDriver(conn.native) })
-	conn.hidesAbort = p.hidesAbort
 	conn.watch = p.monitor.Watch(ctx, conn)
 	conn.watch.SetKind(p.kind)
 	return conn, nil

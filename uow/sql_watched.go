@@ -25,8 +25,6 @@ type watchedConn struct {
 	spoiled  atomic.Bool // Close discards the connection
 	link     atomic.Pointer[ctxlink.Link]
 	tx       atomic.Pointer[txContext]
-
-	hidesAbort bool // the driver reports success for the commit of an aborted transaction
 }
 
 // linked returns a context that the driver can use until Close.

@@ -21,25 +21,53 @@ type failure struct {
 	harmed atomic.Bool // a later call has failed because of it
 }
 
+// pgdriverError is an error of bun's PostgreSQL driver.
+type pgdriverError interface{ Field(code byte) string }
+
 // aborts reports whether err comes from PostgreSQL, and is not the result of an earlier failure.
 func aborts(err error) bool {
 	var server interface{ SQLState() string }
-	var pgdriver interface{ Field(code byte) string }
-	return (errors.As(err, &server) || errors.As(err, &pgdriver)) && !dialect.Aborted(err)
+	return (errors.As(err, &server) || errors.As(err, new(pgdriverError))) && !dialect.Aborted(err)
 }
 
 // FailedCommit matches the errors that lib/pq and pgx return for a commit after a failed statement.
 var FailedCommit = regexp.MustCompile(`(?i)operation in a failed transaction|commit unexpectedly resulted in rollback`)
 
-// record notes the error of a statement. Its rows can report the same error several times.
-func (s *Session) record(err error) {
-	if last := s.failed.Load(); aborts(err) && (last == nil || !errors.Is(err, last.err)) {
+// ToleratedRemedy says how to continue after a failed statement.
+const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"
+
+// record notes and returns the error of a call. The same error can arrive several times.
+func (s *Session) record(err error) error {
+	switch last := s.failed.Load(); {
+	case err == nil, last != nil && errors.Is(err, last.err):
+	case aborts(err):
 		s.failed.Store(&failure{err: err, site: introspect.CallSite()})
+	case last != nil && dialect.Aborted(err):
+		last.harmed.Store(true)
+	}
+	return err
+}
+
+// recovered follows a rollback to a savepoint. The failure stays if the caller may still return an error that it caused.
+func (s *Session) recovered() {
+	if last := s.failed.Load(); last != nil && !last.harmed.Load() {
+		s.failed.Store(nil)
 	}
 }
 
-// Explain adds the failed statement to the error of an aborted transaction, even if the application has
-// replaced that error. s may be nil.
+// HidesAbort reports whether the transaction may be aborted although its commit would return nil. s may be nil.
+func (s *Session) HidesAbort() bool {
+	if s == nil {
+		return false
+	}
+	last := s.failed.Load()
+	return last != nil && errors.As(last.err, new(pgdriverError))
+}
+
+// Explain adds the failed statement to the error of an aborted transaction. s may be nil.
+//
+// Only the final error of a unit of work gets the cause, and only as text. A repository would otherwise take
+// the error of a later statement for "already done" too.
 func (s *Session) Explain(err error) error {
 	if s == nil || err == nil {
 		return err
@@ -49,32 +77,12 @@ func (s *Session) Explain(err error) error {
 		return err
 	}
 	text := fmt.Sprint(err) // err may be a nil pointer
-	if dialect.Aborted(err) || FailedCommit.MatchString(text) {
-		cause.harmed.Store(true)
-	}
-	if !cause.harmed.Load() || strings.Contains(text, abortedText) {
+	if !dialect.Aborted(err) && !FailedCommit.MatchString(text) && !strings.Contains(text, "current transaction is aborted") {
 		return err
 	}
-	return abortedError{err, cause}
-}
-
-// abortedError does not wrap the error of its cause, which the application would take for "already done" again.
-type abortedError struct {
-	err   error
-	cause *failure
-}
-
-func (e abortedError) Error() string {
-	text := fmt.Sprintf("%s: %s (%v): %v", e.cause.site, abortedText, e.cause.err, e.err)
+	remedy := "; " + ToleratedRemedy
 	if strings.Contains(text, ToleratedRemedy) { // from uow.OpError
-		return text
+		remedy = ""
 	}
-	return text + "; " + ToleratedRemedy
+	return fmt.Errorf("%s: uow: this statement aborted the transaction (%s): %w%s", cause.site, cause.err.Error(), err, remedy)
 }
-
-func (e abortedError) Unwrap() error { return e.err }
-
-const abortedText = "uow: this statement aborted the transaction"
-
-// ToleratedRemedy says how to continue after a failed statement.
-const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"

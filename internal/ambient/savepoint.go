@@ -124,7 +124,7 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 	case slices.ContainsFunc(s.open, func(inner *Savepoint) bool { return inner != sp && !inner.ended && sp.contains(inner) }):
 		return errLeftOpen
 	}
-	return sp.release(ctx)
+	return s.record(sp.release(ctx))
 }
 
 func (sp *Savepoint) release(ctx context.Context) error {
@@ -189,7 +189,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	s.open = s.open[:end]
 	if err == nil {
 		err = sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
-		s.failed.Store(nil)
+		s.recovered()
 	}
 	if err == nil {
 		err = s.releaseEnded(ctx, sp.tx)

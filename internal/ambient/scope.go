@@ -49,7 +49,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		}
 		reader, err := fn(native)
 		if err == nil && statement.Kind == Undo {
-			session.failed.Store(nil)
+			session.recovered()
 		}
 		if err != nil && ctx.Err() != nil {
 			// SQLite has rolled back the transaction, and would commit each further statement separately.
@@ -70,8 +70,7 @@ func (s Scope) Observe(err error) error {
 		cause := err
 		s.Session.conflict.CompareAndSwap(nil, &cause)
 	}
-	s.Session.record(err)
-	return s.Session.Explain(err)
+	return s.Session.record(err)
 }
 
 // Use calls fn in a turn, when the connection is free.
@@ -102,7 +101,7 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 	}
 	session.calls++
 	session.reader, err = fn()
-	return session.Explain(err)
+	return session.record(err)
 }
 
 // Await calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.

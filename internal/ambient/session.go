@@ -15,7 +15,7 @@ import (
 type Session struct {
 	turn     chan struct{}           // holds a token during a turn
 	conflict atomic.Pointer[error]   // see Scope.Observe
-	failed   atomic.Pointer[failure] // nil after a rollback to a savepoint
+	failed   atomic.Pointer[failure] // see record
 
 	// The turn guards these fields.
 	reader     Reader       // the result that may still occupy the connection
@@ -129,8 +129,12 @@ func (s *Session) Borrow(fn func() error) error {
 
 func (s *Session) yield(ctx context.Context) error {
 	if s.reader != nil {
+		before := s.failed.Load()
 		if err := s.reader.Yield(ctx); err != nil {
 			return err
+		}
+		if last := s.failed.Load(); last != before { // its site is that of the next call
+			s.failed.Store(&failure{err: last.err, site: "a query whose rows were still open at " + last.site})
 		}
 		s.reader = nil
 	}

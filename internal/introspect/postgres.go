@@ -32,17 +32,6 @@ const maxConnWrappers = 5
 // IsPGX reports whether the type of v belongs to pgx.
 func IsPGX(v any) bool { return strings.Contains(TypeOf(v).Package, "/jackc/pgx/") }
 
-// IsPGDriver reports whether conn, which can be wrapped, belongs to bun's PostgreSQL driver.
-func IsPGDriver(conn any) bool {
-	for range maxConnWrappers + 1 {
-		if strings.HasSuffix(TypeOf(conn).Package, "/bun/driver/pgdriver") {
-			return true
-		}
-		conn = wrappedConn(conn)
-	}
-	return false
-}
-
 // Postgres reads a connection of lib/pq or pgx, which can be wrapped. It returns nil for other drivers.
 func Postgres(conn any) (*PostgresConn, error) {
 	for range maxConnWrappers + 1 {

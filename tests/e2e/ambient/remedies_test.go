@@ -80,12 +80,13 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 				"statement":   func(ctx context.Context) error { return db.exec(ctx, insert("a")) },
 				"query":       func(ctx context.Context) error { _, err := db.list(ctx); return errors.New(err.Error()) },
 				"transaction": func(ctx context.Context) error { return db.save(ctx, "a") },
-				"own error":   func(ctx context.Context) error { _ = db.exec(ctx, insert("a")); return errInjected },
 				"publish":     f.publish,
 			} {
 				ignore := func(ctx context.Context) error {
 					require.Error(t, fail(ctx))
-					return next(ctx)
+					err := next(ctx)
+					require.NotContains(t, fmt.Sprint(err), cause, "code that matches the text would tolerate this error too")
+					return err
 				}
 				for _, run := range []step{ignore, func(ctx context.Context) error { return f.work.Do(ctx, ignore) }} {
 					err := f.work.Do(t.Context(), run)
@@ -104,5 +105,23 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 		})
 		require.Error(t, err)
 		require.NotContains(t, err.Error(), "division by zero", "that failure was rolled back")
+
+		require.Equal(t, errInjected, f.work.Do(t.Context(), func(ctx context.Context) error {
+			_, _ = db.exec(ctx, violation), db.exec(ctx, insert("cleanup"))
+			return errInjected
+		}))
+		require.ErrorContains(t, f.work.Do(t.Context(), func(ctx context.Context) error {
+			r := must(db.query(ctx, failsInThirdRow))
+			defer func() { _ = r.close() }()
+			return db.exec(ctx, insert("a"))
+		}), "a query whose rows were still open at ")
+		if f.pool != nil {
+			tx := must(f.pool.Begin())
+			defer func() { _ = tx.Rollback() }()
+			require.ErrorContains(t, f.work.Join(t.Context(), tx, func(ctx context.Context) error {
+				_ = db.exec(ctx, violation)
+				return nil
+			}), "not-null constraint")
+		}
 	})
 }
