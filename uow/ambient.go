@@ -79,8 +79,8 @@ import (
 // A unit of work closes that connection when its transaction ends. It cannot do so on SQLite, or in a joined transaction.
 //
 // Set connection limits on the pool, and read its statistics there. SetMaxOpenConns on the result logs a warning.
-// It limits only the statements outside units of work that are not detached, and cannot be reset to 0.
-// Closing the result does not close the pool.
+// It limits only the calls outside units of work that are not detached, and counts Prepare separately. It
+// cannot be reset to 0. Closing the result does not close the pool.
 //
 // work must come from [SQL] or [SQLX]; otherwise every call fails. For native pgx, use pgxuow.Ambient.
 func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {

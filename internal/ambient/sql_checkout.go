@@ -14,13 +14,13 @@ import (
 // checkout is the state of a conn until it returns to its pool.
 type checkout struct {
 	pinned   *sql.Conn
-	slot     <-chan struct{} // see limit.acquire
-	home     Scope           // of the first statement
-	used     bool            // home is set
-	reused   bool            // a second statement has followed, so the caller has a *sql.Conn
-	inUnit   bool            // the context of the checkout has a transaction
-	prepared bool            // a statement was prepared, possibly on a *sql.Conn
-	spoiled  bool            // the session must not be reused
+	slot     slot
+	home     Scope // of the first statement
+	used     bool  // home is set
+	reused   bool  // a second statement has followed, so the caller has a *sql.Conn
+	inUnit   bool  // the context of the checkout has a transaction
+	prepared bool  // a statement was prepared, possibly on a *sql.Conn
+	spoiled  bool  // the session must not be reused
 
 	explicit, reported bool // see observeConn
 }
@@ -54,8 +54,8 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 }
 
 // settleIn records the scope of the first statement.
-func (c *conn) settleIn(ctx context.Context, scope Scope) (err error) {
-	if c.slot, err = c.db.limit.acquire(ctx); err != nil {
+func (c *conn) settleIn(ctx context.Context, scope Scope) error {
+	if err := c.takeSlot(ctx); err != nil {
 		return err
 	}
 	c.home, c.used = scope, true
@@ -63,6 +63,14 @@ func (c *conn) settleIn(ctx context.Context, scope Scope) (err error) {
 		scope.Tx.Discard() // this *sql.Conn can outlive the transaction, and cannot reset or discard the session then
 	}
 	return nil
+}
+
+// takeSlot never waits while c has a real connection, which the holders of the slots may need.
+func (c *conn) takeSlot(ctx context.Context) (err error) {
+	if c.slot == nil && c.pinned == nil {
+		c.slot, err = c.db.limit.statements.acquire(ctx)
+	}
+	return err
 }
 
 // observeConn lets a dry run log the first call that a unit of work makes on a *sql.Conn. That includes a
@@ -127,8 +135,6 @@ func (c *conn) release() {
 	default:
 		_ = c.pinned.Close() // fails only if the connection was discarded
 	}
-	if c.slot != nil {
-		<-c.slot
-	}
+	c.slot.release()
 	c.checkout = checkout{}
 }

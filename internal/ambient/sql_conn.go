@@ -65,6 +65,9 @@ func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn fun
 // onPool calls fn when c has a real connection.
 func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
 	if c.pinned == nil {
+		if err := c.takeSlot(ctx); err != nil {
+			return err
+		}
 		if c.pinned, err = c.db.pool.Conn(ctx); err != nil {
 			return err
 		}

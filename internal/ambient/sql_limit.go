@@ -14,8 +14,27 @@ import (
 // limit applies SetMaxOpenConns of an ambient database only to the calls outside units of work. With the limit of
 // database/sql, a unit of work could wait for the virtual connections of calls that wait for its locks.
 type limit struct {
-	mu    sync.Mutex
-	slots atomic.Pointer[chan struct{}] // nil without a limit
+	mu         sync.Mutex
+	statements semaphore
+	// prepares is separate, because GORM lets a handler wait for a request that prepares the same statement.
+	prepares semaphore
+}
+
+// semaphore admits every call until it has a size.
+type semaphore struct{ slots atomic.Pointer[chan struct{}] }
+
+func (s *semaphore) resize(n int) {
+	slots := make(chan struct{}, n)
+	s.slots.Store(&slots)
+}
+
+// slot is nil for a call that is not limited.
+type slot <-chan struct{}
+
+func (s slot) release() {
+	if s != nil {
+		<-s
+	}
 }
 
 // takeFrom moves the limit of db to l.
@@ -26,8 +45,8 @@ func (l *limit) takeFrom(db *sql.DB) {
 	if n == 0 {
 		return
 	}
-	slots := make(chan struct{}, n)
-	l.slots.Store(&slots)
+	l.statements.resize(n)
+	l.prepares.resize(n)
 	db.SetMaxOpenConns(0)
 	db.SetMaxIdleConns(math.MaxInt)
 	// database/sql opens connections for the calls that already wait only when a connection is discarded.
@@ -38,9 +57,8 @@ func (l *limit) takeFrom(db *sql.DB) {
 	}()
 }
 
-// acquire waits for a slot. Receiving from the result frees it. The result is nil if the call needs no slot.
-func (l *limit) acquire(ctx context.Context) (<-chan struct{}, error) {
-	slots := l.slots.Load()
+func (s *semaphore) acquire(ctx context.Context) (slot, error) {
+	slots := s.slots.Load()
 	if slots == nil || ctx.Value(txmark.Carried{}) != nil { // a unit of work may wait for a detached call too
 		return nil, nil
 	}

@@ -51,7 +51,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
 	c, query := s.conn, s.shared.query
 	if scope.Session == nil && c.pinned == nil && !c.prepared {
-		prepared, err := s.shared.get(ctx, c.db.pool)
+		prepared, err := s.shared.get(ctx, c.db)
 		if err == nil {
 			_, err = fn(prepared)
 		}
@@ -199,11 +199,16 @@ func (p *poolStatements) release(s *poolStatement) {
 	}
 }
 
-func (s *poolStatement) get(ctx context.Context, pool *sql.DB) (*sql.Stmt, error) {
+func (s *poolStatement) get(ctx context.Context, db *connector) (*sql.Stmt, error) {
 	if prepared := s.stmt.Load(); prepared != nil {
 		return prepared, nil
 	}
-	prepared, err := pool.PrepareContext(ctx, s.query)
+	slot, err := db.limit.prepares.acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer slot.release()
+	prepared, err := db.pool.PrepareContext(ctx, s.query)
 	if err != nil {
 		return nil, err
 	}

@@ -153,3 +153,26 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 		}
 	})
 }
+
+func TestA29_LimitOfTheAmbientDatabaseCoversPingAndPrepare(t *testing.T) {
+	t.Parallel()
+	const limit = 2
+	for _, size := range []int{limit, 30} {
+		f := newFixture(t, "postgres", size)
+		db := f.sql(t)
+		db.SetMaxOpenConns(limit)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		var requests sync.WaitGroup
+		for i := range 30 {
+			requests.Go(func() {
+				assert.NoError(t, must(db.PrepareContext(ctx, fmt.Sprint("SELECT ", i))).Close())
+				assert.NoError(t, fromSQL(db).exec(ctx, "SELECT 1"))
+				conn := must(db.Conn(ctx))
+				assert.NoError(t, errors.Join(conn.PingContext(ctx), fromSQL(conn).exec(ctx, "SELECT 1"), conn.Close()))
+			})
+		}
+		requests.Wait()
+		cancel()
+		require.LessOrEqual(t, f.pool.Stats().OpenConnections, 2*limit)
+	}
+}
