@@ -28,7 +28,7 @@ var (
 		Event:   "dry_run_commit",
 		Message: "WARNING: dry run: Commit would not commit",
 		Detail:  "In a handler, this Commit only releases a savepoint. Other connections see its writes after the handler has returned, so a mutex or session lock no longer protects them. SET LOCAL lasts until then, and deferred constraints are checked then.",
-		Remedy:  "Replace a lock around this transaction with SELECT ... FOR UPDATE at Read Committed, or move it to a middleware. Reset local settings before Commit. Move code that needs the committed data to uow.AfterCommit or another handler. See docs/repositories.md.",
+		Remedy:  "Replace a lock around this transaction with SELECT ... FOR UPDATE at Read Committed, or move it to a middleware. Restore local settings before Commit. Move code that needs the committed data to uow.AfterCommit or another handler. See docs/repositories.md.",
 	}
 	logRollback = logline.Advisory{
 		Event:   "dry_run_rollback",
@@ -52,7 +52,7 @@ var (
 		Event:   "dry_run_conn",
 		Message: "WARNING: dry run: *sql.Conn would behave differently",
 		Detail:  "In a handler, a *sql.Conn shares the session of the transaction, and a Conn that was used outside that transaction is refused. A session lock that the handler releases ends before its writes commit.",
-		Remedy:  "Replace a session lock with SELECT ... FOR UPDATE in a transaction at Read Committed, or move it to a middleware. Apply and reset settings in a transaction that the handler begins. See docs/repositories.md.",
+		Remedy:  "Replace a session lock with SELECT ... FOR UPDATE in a transaction at Read Committed, or move it to a middleware. Apply and restore settings in a transaction that the handler begins. See docs/repositories.md.",
 	}
 	logIsolation = logline.Advisory{
 		Event:   "dry_run_isolation",

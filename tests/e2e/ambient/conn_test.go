@@ -165,7 +165,8 @@ func TestA29_LimitOfTheAmbientDatabaseCoversPingAndPrepare(t *testing.T) {
 		var requests sync.WaitGroup
 		for i := range 30 {
 			requests.Go(func() {
-				assert.NoError(t, must(db.PrepareContext(ctx, fmt.Sprint("SELECT ", i))).Close())
+				stmt := must(db.PrepareContext(ctx, fmt.Sprint("SELECT ", i)))
+				defer stmt.Close()
 				assert.NoError(t, fromSQL(db).exec(ctx, "SELECT 1"))
 				conn := must(db.Conn(ctx))
 				assert.NoError(t, errors.Join(conn.PingContext(ctx), fromSQL(conn).exec(ctx, "SELECT 1"), conn.Close()))

@@ -231,8 +231,9 @@ var patterns = []pattern{
 
 	{name: "SET LOCAL and its reset", drivers: postgresDrivers, pool: "a", events: "commit", run: func(ctx context.Context, s *stage) error {
 		tx := must(s.begin(ctx))
+		previous := must(must(tx.query(ctx, `SHOW search_path`)).rest())[0]
 		assert.NoError(s.t, tx.exec(ctx, `SELECT set_config('search_path', 'acme', true)`))
-		assert.NoError(s.t, tx.exec(ctx, `SET LOCAL search_path TO DEFAULT`))
+		assert.NoError(s.t, tx.exec(ctx, `SELECT set_config('search_path', '`+previous+`', true)`))
 		s.site = nextLine()
 		return errors.Join(tx.commit(ctx), s.exec(ctx, insert("a")))
 	}},
