@@ -69,7 +69,8 @@ import (
 // # Connections
 //
 // A *sql.Conn stays in the session of its first statement: that of a unit of work, or that of a pooled
-// connection. A call that belongs elsewhere is refused. [sql.Conn.Raw] does not reach the pool's driver.
+// connection. A call that belongs elsewhere is refused. Ping checks that session, and fails if its unit of work
+// has ended. [sql.Conn.Raw] does not reach the pool's driver.
 //
 // The real connection is closed if the caller discards the Conn, or may be unable to reset its session:
 //

@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // Errors returned when a context carries no suitable transaction.
@@ -57,7 +58,7 @@ type OpError struct {
 
 func (e *OpError) Error() string {
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
-	if e.Op == "commit" && ambient.FailedCommit.MatchString(text) {
+	if e.Op == "commit" && txmark.FailedCommit.MatchString(text) {
 		text += "; a statement failed but the callback returned nil: " + ambient.ToleratedRemedy
 	}
 	return text

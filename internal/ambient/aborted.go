@@ -3,12 +3,12 @@ package ambient
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 )
 
 // On PostgreSQL, a failed statement aborts its transaction. The errors of later calls do not say which
@@ -29,9 +29,6 @@ func aborts(err error) bool {
 	var server interface{ SQLState() string }
 	return (errors.As(err, &server) || errors.As(err, new(pgdriverError))) && !dialect.Aborted(err)
 }
-
-// FailedCommit matches the errors that lib/pq and pgx return for a commit after a failed statement.
-var FailedCommit = regexp.MustCompile(`(?i)operation in a failed transaction|commit unexpectedly resulted in rollback`)
 
 // ToleratedRemedy says how to continue after a failed statement.
 const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"
@@ -77,7 +74,7 @@ func (s *Session) Explain(err error) error {
 		return err
 	}
 	text := fmt.Sprint(err) // err may be a nil pointer
-	if !dialect.Aborted(err) && !FailedCommit.MatchString(text) && !strings.Contains(text, "current transaction is aborted") {
+	if !dialect.Aborted(err) && !txmark.FailedCommit.MatchString(text) && !strings.Contains(text, "current transaction is aborted") {
 		return err
 	}
 	remedy := "; " + ToleratedRemedy

@@ -48,7 +48,7 @@ func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn fun
 			}
 			return nil, fmt.Errorf("uow: Ambient cannot use a transaction of type %T", native)
 		})
-		if c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
+		if err != nil && c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
 			c.spoil() // as after a refusal
 		}
 		return err

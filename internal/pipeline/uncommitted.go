@@ -36,9 +36,9 @@ func isUnusable(err error) bool {
 		return true
 	}
 	return txmark.IsUnusable(err) || dialect.Aborted(err) || dialect.Connection(err) || unusableText.MatchString(err.Error()) ||
-		errors.Is(err, uow.ErrEnded) || errors.Is(err, uow.ErrRollbackOnly)
+		txmark.FailedCommit.MatchString(err.Error()) || errors.Is(err, uow.ErrEnded) || errors.Is(err, uow.ErrRollbackOnly)
 }
 
-// unusableText matches the errors of lib/pq, pgx and SQLite that have no code of their own.
-var unusableText = regexp.MustCompile(`operation in a failed transaction|unexpected transaction status|already a query being processed|` +
-	`pq: unexpected \w+ response|commit unexpectedly resulted in rollback|conn busy|conn closed|no transaction is active`)
+// unusableText matches the other errors of lib/pq, pgx and SQLite that have no code of their own.
+var unusableText = regexp.MustCompile(`unexpected transaction status|already a query being processed|` +
+	`pq: unexpected \w+ response|conn busy|conn closed|no transaction is active`)

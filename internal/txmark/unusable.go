@@ -1,6 +1,12 @@
 package txmark
 
-import "errors"
+import (
+	"errors"
+	"regexp"
+)
+
+// FailedCommit matches the errors that lib/pq and pgx return for a commit after a failed statement.
+var FailedCommit = regexp.MustCompile(`(?i)operation in a failed transaction|commit unexpectedly resulted in rollback`)
 
 // Unusable marks err as the result of an earlier call that has left the transaction unable to continue.
 // The text of err does not change.

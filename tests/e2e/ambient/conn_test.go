@@ -105,7 +105,13 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 		require.Equal(t, []string{"a", "a"}, f.committed(t))
 
 		require.NoError(t, f.work.Do(t.Context(), use(func(*sql.Conn) {})))
-		require.False(t, ended())
+		healthy := backend
+		require.NoError(t, use(func(conn *sql.Conn) {
+			require.Equal(t, healthy, backend, "a Conn that is closed normally leaves its connection in the pool")
+			must(f.admin.Exec(`SELECT pg_terminate_backend($1)`, backend))
+			require.Eventually(t, ended, patience, tick)
+			require.Error(t, f.work.Do(t.Context(), conn.PingContext), "Ping checks the session of the Conn")
+		})(t.Context()))
 	})
 }
 
@@ -137,6 +143,11 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 		require.NoError(t, db.exec(t.Context(), markPaid))
 		require.Equal(t, 1, log.Count("error", "ambient_limit_misplaced", "SetMaxOpenConns"))
 		require.Equal(t, 8, f.pool.Stats().MaxOpenConnections)
+
+		dry := f.sql(t, uow.DryRun())
+		dry.SetMaxOpenConns(limit)
+		require.NoError(t, dry.Ping())
+		require.Equal(t, limit, dry.Stats().MaxOpenConnections, "a dry run leaves the limit in place")
 
 		// A call that already waits continues when database/sql loses the limit.
 		limited = f.sql(t)
