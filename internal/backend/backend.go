@@ -1,0 +1,19 @@
+// Package backend lets the library's packages call each other without exporting more names.
+//
+// A public type embeds a [Handle], through an unexported alias, and its constructor sets that handle.
+// Other packages read it with [Of]. Applications cannot, because they cannot import this package.
+package backend
+
+// A Handle holds the internal API of the type that embeds it.
+type Handle[T any] struct{ api T }
+
+// New returns the handle for api.
+func New[T any](api T) Handle[T] { return Handle[T]{api} }
+
+func (h Handle[T]) backend() T { return h.api }
+
+// An Owner is a type that embeds a [Handle].
+type Owner[T any] interface{ backend() T }
+
+// Of returns the internal API of owner.
+func Of[T any](owner Owner[T]) T { return owner.backend() }
