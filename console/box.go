@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -20,25 +18,23 @@ import (
 type box struct {
 	name string // inbox or outbox
 	work *uow.UnitOfWork
-	sql  dialect.Queries
+	db   *sqlrun.Runner
 
-	marks   *optional.Feature
-	states  *msgstate.Reader
-	planner *queryplan.Planner
+	marks  *optional.Feature
+	states *msgstate.Reader
 }
 
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
-	queries, err := work.Dialect().Load("console.sql")
-	if err != nil {
+	db := sqlrun.New(work, "console.sql")
+	if err := db.Err(); err != nil {
 		return nil, fmt.Errorf("console: %w", err)
 	}
-	if len(queries) == 0 {
+	if db.Empty() {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
-	planner := queryplan.New(work)
-	planner.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page
+	db.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page
 	return &box{
-		name: name, work: work, sql: queries, planner: planner,
+		name: name, work: work, db: db,
 		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
 	}, nil
 }
@@ -47,42 +43,33 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 // shared transaction, or if the driver supports that and the dialect needs no planner settings.
 // Otherwise it begins a read-only transaction.
 func (b *box) read(ctx context.Context, name string, args []any, each func(scan func(...any) error) error) error {
-	inTransaction := func(ctx context.Context) error {
-		conn, err := b.work.StoreConn(ctx)
-		if err != nil {
-			return err
-		}
-		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
-		if err != nil {
-			return err
-		}
-		return sqlrows.Each(rows, each)
-	}
-	if b.planner.Sharing(ctx) {
-		return inTransaction(ctx)
+	run := func(ctx context.Context) error { return b.db.Each(ctx, name, args, each) }
+	if b.db.Sharing(ctx) {
+		return run(ctx)
 	}
 	ctx = uow.Detach(ctx)
-	if !b.planner.HasSettings() {
-		rows, err := queryplan.Run(ctx, b.planner, b.sql, name, func(query string) (uow.Rows, error) { return b.work.Look(ctx, query, args...) })
-		if err == nil {
-			return sqlrows.Each(rows, each)
-		}
-		// Fall back to a transaction if Look is unsupported or the error is retryable, as after a
-		// migration.
-		if !errors.Is(err, errors.ErrUnsupported) && b.work.Class(err) != dialect.Retryable {
-			return err
-		}
+	inTransaction := func() error { return b.work.Do(ctx, b.db.WithoutScans(run), uow.ReadOnly(), uow.Retry(1)) }
+	if b.db.HasSettings() {
+		return inTransaction()
 	}
-	return b.work.Do(ctx, b.planner.Own(inTransaction), uow.ReadOnly(), uow.Retry(1))
+	started := false
+	err := b.db.LookEach(ctx, name, args, func(scan sqlrun.Scan) error {
+		started = true
+		return each(scan)
+	})
+	if started { // the caller cannot discard the rows that it has received
+		return err
+	}
+	return b.db.Fallback(sqlrun.IfRetryable, err, inTransaction)
 }
 
-// share is [queryplan.Planner.Share] for a function that reads both boxes. It begins no transaction if
+// share is [sqlrun.Runner.Share] for a function that reads both boxes. It begins no transaction if
 // they have separate units of work, because these may use the same pool of one connection.
 func (c *console) share(ctx context.Context, fn func(context.Context) error) error {
 	if c.in != nil && c.out != nil && c.in.work != c.out.work {
 		return fn(ctx)
 	}
-	return cmp.Or(c.in, c.out).planner.Share(ctx, fn)
+	return cmp.Or(c.in, c.out).db.Share(ctx, fn)
 }
 
 // eachBox calls fn for the inbox and then the outbox, in as few shared transactions as possible.
@@ -90,7 +77,7 @@ func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) er
 	return c.share(ctx, func(ctx context.Context) (err error) {
 		for _, b := range []*box{c.in, c.out} {
 			if b != nil && err == nil {
-				err = b.planner.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
+				err = b.db.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
 			}
 		}
 		return err

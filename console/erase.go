@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	erasing "github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 )
 
 // eraseWord is the text that a user types to confirm an erasure.
@@ -159,7 +160,7 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 	if c.out != nil && e.Consumer == "" {
 		out = c.cfg.Outbox
 	}
-	all.Result = erasing.Run(ctx, in, out, e.Erasure)
+	all.Result = storeapi.Erase(ctx, in, out, e.Erasure)
 	boxes := []*box{c.in, c.out}
 	for i, done := range []*erasing.Box{all.Inbox, all.Outbox} {
 		if done == nil {

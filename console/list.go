@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // list returns the handler that lists the messages of b in one state.
@@ -36,7 +36,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		var heads []head
 		var unread error // the error of the previews
 		asked := f
-		err = b.planner.Share(ctx, func(ctx context.Context) (err error) {
+		err = b.db.Share(ctx, func(ctx context.Context) (err error) {
 			f = asked
 			p, err = c.page(ctx, b, t, f)
 			if err == nil && len(p.Rows) == 0 && f != f.trimmed() {
@@ -97,12 +97,12 @@ func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error
 
 // listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5.
 func (b *box) listsByIndex(ctx context.Context) bool {
-	if b.sql[b.name+"_open"+queryplan.IndexedSuffix] == "" {
+	if !b.db.Has(b.name + "_open" + sqlrun.IndexedSuffix) {
 		return false
 	}
-	indexed, err := b.planner.Indexed(ctx)
+	indexed, err := b.db.Indexed(ctx)
 	if errors.Is(err, errors.ErrUnsupported) { // the driver needs a transaction
-		return !b.planner.LacksIndexes(ctx)
+		return !b.db.LacksIndexes(ctx)
 	}
 	return indexed
 }

@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // mark records that a message was canceled or erased. The stored state of such a message is
@@ -39,8 +39,8 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 	default:
 		return nil
 	}
-	marked, err := optional.Query(b.planner.Detach(ctx), b.marks, statement, []any{list}, func(rows uow.Rows) (r row, err error) {
-		err = rows.Scan(&r.Seq, &r.Queue, &r.MessageID, &r.Canceled, &r.Erased)
+	marked, err := optional.Query(b.db.Detach(ctx), b.marks, statement, []any{list}, func(scan sqlrun.Scan) (r row, err error) {
+		err = scan(&r.Seq, &r.Queue, &r.MessageID, &r.Canceled, &r.Erased)
 		return r, err
 	})
 	if errors.Is(err, errors.ErrUnsupported) {

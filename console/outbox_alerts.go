@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/summary"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -48,7 +49,7 @@ type cached[T any] struct {
 }
 
 // read returns the rows of a statement in summary.sql, and whether they could be read.
-func (cache *cached[T]) read(ctx context.Context, c *console, name string, limit int, scan func(uow.Rows) (T, error)) ([]T, bool) {
+func (cache *cached[T]) read(ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error)) ([]T, bool) {
 	select {
 	case c.checks.reading <- struct{}{}:
 		defer func() { <-c.checks.reading }()
@@ -76,8 +77,8 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 	if oldest <= maxBacklog || len(paused.List) == 0 {
 		return oldest
 	}
-	topics, ok := c.checks.backlog.read(ctx, c, "backlog", counted, func(rows uow.Rows) (b topicBacklog, err error) {
-		err = rows.Scan(&b.topic, &b.head, &b.micros)
+	topics, ok := c.checks.backlog.read(ctx, c, "backlog", counted, func(scan sqlrun.Scan) (b topicBacklog, err error) {
+		err = scan(&b.topic, &b.head, &b.micros)
 		return b, err
 	})
 	if !ok {
@@ -103,8 +104,8 @@ func (c *console) forwarders(ctx context.Context, heartbeats []activity.Heartbea
 	if p := summary.Forwarders(heartbeats, active); !p.Expired {
 		return p
 	}
-	last, _ := c.checks.published.read(ctx, c, "last_published", publishedRead, func(rows uow.Rows) (at storage.Time, err error) {
-		err = rows.Scan(&at)
+	last, _ := c.checks.published.read(ctx, c, "last_published", publishedRead, func(scan sqlrun.Scan) (at storage.Time, err error) {
+		err = scan(&at)
 		return at, err
 	})
 	if len(last) > 0 && last[0].UTC().After(active) {

@@ -92,7 +92,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 	var end place
 	switch name := b.name + "_delayed"; {
 	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }):
-	case b.sql[name] != "":
+	case b.db.Has(name):
 		err = b.read(ctx, name, []any{mostOpen}, func(scan func(...any) error) error {
 			var queue string
 			var n split

@@ -18,7 +18,7 @@ type pace struct {
 // the built-in dialects, that applies to PostgreSQL.
 func paceOf(boxes ...*box) pace {
 	for _, b := range boxes {
-		if b != nil && b.planner.HasSettings() {
+		if b != nil && b.db.HasSettings() {
 			return pace{charts: time.Minute, counts: 15 * time.Second, failures: 30 * time.Second, details: time.Minute, tabCounts: time.Minute, tabFailures: 2 * time.Minute}
 		}
 	}

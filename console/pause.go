@@ -53,7 +53,7 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 // lacksTopic reports whether the outbox is known to have no message that the pattern matches.
 func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	const statement = "outbox_next_topic"
-	if pattern == "*" || c.out.sql[statement] == "" {
+	if pattern == "*" || !c.out.db.Has(statement) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)

@@ -43,7 +43,7 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 		}
 	}
 	name := b.name + "_previews"
-	if !payloads(a) || len(seqs) == 0 || b.sql[name] == "" {
+	if !payloads(a) || len(seqs) == 0 || !b.db.Has(name) {
 		return nil, nil
 	}
 	args := []any{jsonList(seqs), previewBytes, previewLargest, false}

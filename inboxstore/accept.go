@@ -112,7 +112,10 @@ func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]in
 // timeout applies instead. If the original is already committed, Accept does not wait, even while a
 // handler is processing it.
 func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
-	if _, err := s.conn(ctx); err != nil {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	if _, err := s.work.StoreConn(ctx); err != nil {
 		return nil, err
 	}
 	return accept(ctx, s, envelopes)
@@ -139,7 +142,7 @@ func (s *Store) AcceptTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 // The messages are committed if the error is nil. The transaction is retried after a serialization
 // failure or a deadlock.
 func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
-	err = s.ownPlain(ctx, func(ctx context.Context) error {
+	err = s.runner().OwnPlain(ctx, func(ctx context.Context) error {
 		results, err = s.Accept(ctx, envelopes...)
 		return err
 	})

@@ -151,8 +151,8 @@ func (s *Store) countRetrying(ctx context.Context, consumer string) (n int64, er
 	if !s.has("count_retrying") {
 		return 0, nil
 	}
-	err = s.read(ctx, func(ctx context.Context) error {
-		_, err := s.row(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
+	err = s.runner().Read(ctx, func(ctx context.Context) error {
+		_, err := s.runner().Row(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
 		return err
 	})
 	return n, err
@@ -164,7 +164,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	err = s.read(ctx, func(ctx context.Context) (err error) {
+	err = s.runner().Read(ctx, func(ctx context.Context) (err error) {
 		names, err = s.consumers(ctx, "consumers")
 		return err
 	})

@@ -151,7 +151,7 @@ func (s *Store) insert(ctx context.Context, r *record, wait time.Duration, text 
 func (s inPlace) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	content := r.content(text)
 	replace := func(confirmed bool) error {
-		_, err := s.exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
+		_, err := s.runner().Exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
 		return err
 	}
 	_, state, err := s.findRecord(ctx, r.queue, r.key.MessageID)
@@ -159,7 +159,7 @@ func (s inPlace) enqueue(ctx context.Context, r *record, text textFunc, statemen
 		err = replace(r.origin.KeyConfirmed)
 	}
 	if err == nil {
-		_, err = s.exec(ctx, statement, slices.Concat(content, args)...)
+		_, err = s.runner().Exec(ctx, statement, slices.Concat(content, args)...)
 	}
 	if err == nil && state == "" { // a replay may have added the row since the lookup
 		err = replace(false)
@@ -237,7 +237,7 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	var hookErr error
 	err := s.writeShared(hook.limited(ctx), func(ctx context.Context, text textFunc, restore func() error) error {
 		hook.ran = false
-		if _, err := s.exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
+		if _, err := s.runner().Exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err
 		}
 		if err := s.deleteMoved(ctx, d.Consumer, failed.movedFrom); err != nil {
@@ -338,7 +338,7 @@ func (s inPlace) giveUp(ctx context.Context, seq int64, text textFunc) (consumer
 	if err := s.markDead(ctx, r, text); err != nil {
 		return "", err
 	}
-	_, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+	_, err = s.runner().Exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
 	return r.key.Consumer, err
 }
 
@@ -351,14 +351,14 @@ func (s *Store) markDead(ctx context.Context, r *record, text textFunc) (err err
 		err = s.requireUnhandled(ctx, r)
 	} else {
 		other = rowformat.RetryQueue(other)
-		_, err = s.exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+		_, err = s.runner().Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
 	}
 	if err != nil {
 		return err
 	}
 	// The same message ID can have a row in both the consumer's main queue and its retry queue.
 	// Keep only the row that is being marked as dead.
-	if _, err := s.exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
+	if _, err := s.runner().Exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
 		return err
 	}
 	r.queue, r.state, r.origin.Invalid = r.key.Consumer, recordDead, ""
@@ -413,10 +413,10 @@ func (s *Store) replayAccepted(ctx context.Context, seqs ...int64) (consumers []
 		return nil, nil
 	}
 	list := seqList(seqs...)
-	if _, err := s.exec(ctx, "replay_ledger", list, lockTimeout(s.lockWait)); err != nil {
+	if _, err := s.runner().Exec(ctx, "replay_ledger", list, lockTimeout(s.lockWait)); err != nil {
 		return nil, err
 	}
-	if _, err := s.exec(ctx, "replay_failures", list); err != nil {
+	if _, err := s.runner().Exec(ctx, "replay_failures", list); err != nil {
 		return nil, err
 	}
 	return s.consumers(ctx, "replay", list)
@@ -430,9 +430,9 @@ func (s *Store) replayFromBroker(ctx context.Context, r *record) (requeued bool,
 	if state, _, err := s.find(ctx, r.confirmedKey()); err != nil || handled(state) {
 		return false, err
 	}
-	if n, err := s.exec(ctx, "requeue_record", rowformat.RetryQueue(r.key.Consumer), r.key.MessageID, r.seq); err != nil || n == 0 {
+	if n, err := s.runner().Exec(ctx, "requeue_record", rowformat.RetryQueue(r.key.Consumer), r.key.MessageID, r.seq); err != nil || n == 0 {
 		return false, err
 	}
-	_, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
+	_, err = s.runner().Exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
 	return true, err
 }

@@ -57,7 +57,7 @@ func recordList(rows []wireRecord) string {
 // execRecords runs a statement of bulk.sql, unless there are no rows.
 func (s *Store) execRecords(ctx context.Context, name string, rows []wireRecord, args ...any) (err error) {
 	if len(rows) > 0 {
-		_, err = s.exec(ctx, name, append([]any{recordList(rows)}, args...)...)
+		_, err = s.runner().Exec(ctx, name, append([]any{recordList(rows)}, args...)...)
 	}
 	return err
 }
@@ -67,13 +67,13 @@ func (s *Store) eachRecord(ctx context.Context, name string, rows []wireRecord, 
 	if len(rows) == 0 {
 		return nil
 	}
-	return s.each(ctx, name, []any{recordList(rows)}, fn)
+	return s.runner().Each(ctx, name, []any{recordList(rows)}, fn)
 }
 
 // lockPage is like lock without a lease token. It returns the rows for which keep is true, in order
 // of their numbers.
 func (s *Store) lockPage(ctx context.Context, seqs []int64, keep func(*record) bool) (records []*record, err error) {
-	err = s.each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(s.lockWait)}, func(scan sqlrows.Scan) error {
+	err = s.runner().Each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(s.lockWait)}, func(scan sqlrows.Scan) error {
 		r := new(record)
 		if err := scan(append([]any{&r.seq}, r.lockedColumns()...)...); err != nil {
 			return err
@@ -145,7 +145,7 @@ func (s inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []stri
 		}
 	}
 	if len(accepted) > 0 {
-		if _, err := s.exec(ctx, "replay_ledger", seqList(accepted...), lockTimeout(s.lockWait)); err != nil {
+		if _, err := s.runner().Exec(ctx, "replay_ledger", seqList(accepted...), lockTimeout(s.lockWait)); err != nil {
 			return nil, err
 		}
 	}

@@ -48,14 +48,14 @@ func (s *Store) fail(ctx context.Context, f inbox.Failure, opts callOptions, tex
 		}
 	}()
 	record := func(increment int) (attempts int, err error) {
-		_, err = s.row(ctx, "fail", []any{
+		_, err = s.runner().Row(ctx, "fail", []any{
 			f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), increment,
 		}, &attempts)
 		return attempts, err
 	}
 	excused, err := s.transitions.isExcused(ctx, f, opts, record)
 	if excused && f.Counted {
-		_, err = s.exec(ctx, "uncount", f.Consumer, f.MessageID)
+		_, err = s.runner().Exec(ctx, "uncount", f.Consumer, f.MessageID)
 	}
 	if err != nil {
 		return 0, err
@@ -78,7 +78,7 @@ func (s inPlace) isExcused(ctx context.Context, f inbox.Failure, opts callOption
 		return false, nil
 	}
 	var age int64
-	if found, err := s.row(ctx, "failing_for", []any{f.Consumer, f.MessageID}, &age); err != nil || !found {
+	if found, err := s.runner().Row(ctx, "failing_for", []any{f.Consumer, f.MessageID}, &age); err != nil || !found {
 		return false, err
 	}
 	period := opts.Grace
@@ -96,10 +96,10 @@ func (s inPlace) isExcused(ctx context.Context, f inbox.Failure, opts callOption
 // advance, with [Store.Fail], so that a crash counts as an attempt. Uncount undoes that if the
 // delivery was then interrupted or deferred instead of failing.
 func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
-	err := s.own(ctx, func(ctx context.Context) error {
-		n, err := s.exec(ctx, "uncount", consumer, messageID)
+	err := s.runner().Own(ctx, func(ctx context.Context) error {
+		n, err := s.runner().Exec(ctx, "uncount", consumer, messageID)
 		if err == nil && n == 0 {
-			_, err = s.exec(ctx, "uncount_last", consumer, messageID)
+			_, err = s.runner().Exec(ctx, "uncount_last", consumer, messageID)
 		}
 		return err
 	})
@@ -111,8 +111,8 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 
 // Forget resets the failure count of a message and deletes its last error.
 func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
-	err := s.own(ctx, func(ctx context.Context) error {
-		_, err := s.exec(ctx, "forget", consumer, messageID)
+	err := s.runner().Own(ctx, func(ctx context.Context) error {
+		_, err := s.runner().Exec(ctx, "forget", consumer, messageID)
 		return err
 	})
 	if err != nil {
@@ -159,7 +159,7 @@ func findFailureCount(ctx context.Context, store acceptor, l Lookup) ([]inbox.Fi
 func (s *Store) failureCount(ctx context.Context, key inbox.Key) (n int, err error) {
 	read := func(ctx context.Context) error {
 		if s.has("failure_count") {
-			_, err := s.row(ctx, "failure_count", []any{key.Consumer, key.MessageID}, &n)
+			_, err := s.runner().Row(ctx, "failure_count", []any{key.Consumer, key.MessageID}, &n)
 			return err
 		}
 		if !s.has("find_message") {
@@ -174,7 +174,7 @@ func (s *Store) failureCount(ctx context.Context, key inbox.Key) (n int, err err
 		return err
 	}
 	if _, none := s.work.Conn(ctx); none != nil {
-		err = s.read(ctx, read)
+		err = s.runner().Read(ctx, read)
 	} else {
 		err = read(ctx)
 	}

@@ -72,7 +72,7 @@ func (s inPlace) compare(ctx context.Context, r *record, text textFunc) (ident.V
 	known, err := s.readKnown(ctx, r)
 	// An identified message that has failed needs no lock, because it replaces a concurrent copy.
 	if err == nil && known == nil && (!r.lastError.Valid || !r.origin.KeyConfirmed || r.ids == delivery.IDsChanged) {
-		if _, err = s.exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err == nil {
+		if _, err = s.runner().Exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err == nil {
 			known, err = s.readKnown(ctx, r) // nil if the message has been processed in the meantime
 		}
 	}
@@ -92,10 +92,8 @@ func (s inPlace) isNew(ctx context.Context, r *record) (bool, error) {
 	return !r.isUnchanged(known), err
 }
 
-type copyReader = ident.CopyReader
-
 func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err error) {
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.runner().Own(ctx, func(ctx context.Context) error {
 		known, err := s.readKnown(ctx, &record{queue: rowformat.RetryQueue(key.Consumer), key: key})
 		if known != nil {
 			c = known.copy()
@@ -104,8 +102,6 @@ func (s *Store) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err 
 	})
 	return c, err
 }
-
-type copyMover = ident.CopyMover
 
 func (s *Store) moveCopy(ctx context.Context, d inbox.Dead, details delivery.Details) error {
 	failed := newDeadRecord(d, callOptions{Details: details})
@@ -134,7 +130,7 @@ func (s *Store) deleteMoved(ctx context.Context, consumer, id string) error {
 	if dead {
 		r.queue = consumer
 	}
-	if n, err := s.exec(ctx, "unpostpone", r.queue, id); err != nil || n == 0 {
+	if n, err := s.runner().Exec(ctx, "unpostpone", r.queue, id); err != nil || n == 0 {
 		return cmp.Or(err, inbox.ErrInFlight)
 	}
 	return nil
@@ -176,7 +172,7 @@ func (s *Store) readContent(ctx context.Context, r *record, seq int64, dead bool
 		row.queue, row.state = r.queue, recordPending
 		statement, args = "list_postponed", append([]any{rowformat.RetrySuffix}, args...)
 	}
-	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
+	err = s.runner().Each(ctx, statement, args, func(scan func(...any) error) error {
 		var (
 			key      *string
 			payload  []byte
@@ -203,7 +199,7 @@ func (s *Store) copyIDs(ctx context.Context, consumer, id string) (ids []string,
 	}
 	from, to := ident.CopyRange(id)
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
-		err := s.each(ctx, "find_copies", []any{queue, from, to}, func(scan func(...any) error) error {
+		err := s.runner().Each(ctx, "find_copies", []any{queue, from, to}, func(scan func(...any) error) error {
 			var rowID, metadata string
 			if err := scan(&rowID, &metadata); err != nil {
 				return err

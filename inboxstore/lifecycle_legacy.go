@@ -43,7 +43,7 @@ func (byCopy) buryRejected(context.Context, outboxstore.Rejection) error {
 }
 
 func (s byCopy) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
-	_, err := s.exec(ctx, statement, slices.Concat(r.content(text), args)...)
+	_, err := s.runner().Exec(ctx, statement, slices.Concat(r.content(text), args)...)
 	return err
 }
 
@@ -70,7 +70,7 @@ func (s byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer 
 		contentType, source *string
 		occurred            storage.Time
 	)
-	found, err := s.row(ctx, "give_up", []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
+	found, err := s.runner().Row(ctx, "give_up", []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
 		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)
 	if err != nil || !found {
 		return "", cmp.Or(err, inbox.ErrInFlight)
@@ -80,7 +80,7 @@ func (s byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer 
 	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
 	consumer, id := r.key.Consumer, r.key.MessageID
 	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
-		if _, err := s.exec(ctx, "unstage", consumer, id); err != nil {
+		if _, err := s.runner().Exec(ctx, "unstage", consumer, id); err != nil {
 			return "", err
 		}
 	}
@@ -91,6 +91,6 @@ func (s byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer 
 	if err := s.execIfDefined(ctx, "describe_dead", consumer, id, contentType, source, occurredAt); err != nil {
 		return "", err
 	}
-	_, err = s.exec(ctx, "forget", consumer, id)
+	_, err = s.runner().Exec(ctx, "forget", consumer, id)
 	return consumer, err
 }

@@ -126,11 +126,11 @@ func (s *Store) findStored(ctx context.Context, g *lookupGroup) *lookupResult {
 		return nil
 	}
 	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, textList(keys), textList(ids)}
-	rows, err := s.work.Look(ctx, s.sql["find_stored"], args...)
+	rows, err := s.work.Look(ctx, s.db.Text("find_stored"), args...)
 	if err == nil {
 		err = sqlrows.Each(rows, add)
 	} else if errors.Is(err, errors.ErrUnsupported) {
-		err = s.read(ctx, func(ctx context.Context) error { return s.each(ctx, "find_stored", args, add) })
+		err = s.runner().Read(ctx, func(ctx context.Context) error { return s.runner().Each(ctx, "find_stored", args, add) })
 	}
 	if err != nil {
 		return nil
@@ -144,7 +144,7 @@ const summaryLimit = 100
 // summarize returns the zero Summary on failure. ctx belongs to a router's delivery.
 func (s *Store) summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
 	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
-	rows, err := s.work.Look(ctx, s.sql["summarize_stored"], rowformat.RetryQueue(consumer), consumer)
+	rows, err := s.work.Look(ctx, s.db.Text("summarize_stored"), rowformat.RetryQueue(consumer), consumer)
 	if err != nil {
 		return summary
 	}

@@ -10,6 +10,7 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -113,13 +114,13 @@ func yieldsToRedelivery(known *record) bool { return known == nil || known.attem
 // deletes any earlier retries whose messages are already processed.
 func (s *Store) head(ctx context.Context, r *record) (id string, err error) {
 	for previous := ""; ; previous = id {
-		if found, err := s.row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id); err != nil || !found {
+		if found, err := s.runner().Row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id); err != nil || !found {
 			return "", err
 		}
 		if state, err := s.inboxState(ctx, r.key.Consumer, id); err != nil || state != stateProcessed || id == previous {
 			return id, err
 		}
-		if _, err := s.exec(ctx, "unpostpone", r.queue, id); err != nil {
+		if _, err := s.runner().Exec(ctx, "unpostpone", r.queue, id); err != nil {
 			return "", err
 		}
 	}
@@ -130,7 +131,7 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	if err := s.own(ctx, func(ctx context.Context) error { return s.deleteRetry(ctx, key) }); err != nil {
+	if err := s.runner().Own(ctx, func(ctx context.Context) error { return s.deleteRetry(ctx, key) }); err != nil {
 		return fmt.Errorf("inboxstore: delete retry: %w", err)
 	}
 	wakeConsumer(s, key.Consumer)
@@ -163,11 +164,11 @@ func (s *Store) findLane(ctx context.Context, p *inbox.Postponed, details delive
 	}
 	if err == nil && lane.Merged {
 		p.OrderingKey, lane.Head = details.TopicKey, ""
-		err = s.own(ctx, func(ctx context.Context) error {
-			if _, err := s.exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
+		err = s.runner().Own(ctx, func(ctx context.Context) error {
+			if _, err := s.runner().Exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
 				return err
 			}
-			_, err := s.row(ctx, "postponed", []any{queue, details.TopicKey}, &lane.Head)
+			_, err := s.runner().Row(ctx, "postponed", []any{queue, details.TopicKey}, &lane.Head)
 			return err
 		})
 	}
@@ -193,8 +194,6 @@ func (s *Store) findRecordLane(ctx context.Context, p *inbox.Postponed, keys del
 
 // errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
 var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
-
-type lanesSource = delivery.LanesSource
 
 // sqlLanes implements [delivery.Lanes] for a Store.
 type sqlLanes struct{ store *Store }
@@ -222,7 +221,7 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 		return nil
 	}
 	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
-	switch lane, err := delivery.LanesOf(held.store.lifecycle()).Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
+	switch lane, err := storeapi.InboxOf(held.store.lifecycle()).Lanes.Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
 	case err != nil:
 		return outboxstore.Rejected(err)
 	case lane.Merged && lane.Head != held.key.MessageID:
@@ -234,13 +233,13 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 // peekRow scans the first row of a query, if there is one. It begins a transaction only if the query
 // fails without one, which some drivers do not support.
 func (s *Store) peekRow(ctx context.Context, name string, args []any, dest ...any) error {
-	if rows, err := s.work.Look(ctx, s.sql[name], args...); err == nil {
+	if rows, err := s.work.Look(ctx, s.db.Text(name), args...); err == nil {
 		if _, err := sqlrows.First(rows, dest...); err == nil {
 			return nil
 		}
 	}
-	return s.own(ctx, func(ctx context.Context) error {
-		_, err := s.row(ctx, name, args, dest...)
+	return s.runner().Own(ctx, func(ctx context.Context) error {
+		_, err := s.runner().Row(ctx, name, args, dest...)
 		return err
 	})
 }
@@ -254,7 +253,7 @@ func mayLeaveBacklog(ctx context.Context, f inbox.Failure, opts callOptions) boo
 // leaveBacklog lets the rest of a paused backlog overtake a message, if the message is part of one.
 func (s *Store) leaveBacklog(ctx context.Context, consumer, id string) (err error) {
 	if s.has("leave_backlog") {
-		_, err = s.exec(ctx, "leave_backlog", rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
+		_, err = s.runner().Exec(ctx, "leave_backlog", rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
 	}
 	return err
 }

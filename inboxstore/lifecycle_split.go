@@ -7,19 +7,14 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
-
-type partStoreSource = ident.PartStoreSource
 
 // sqlParts implements [ident.PartStore] for a Store.
 type sqlParts struct{ store *Store }
 
-func (s *Store) parts() ident.PartStore { return sqlParts{s} }
-
 func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
-	return p.store.own(ctx, func(ctx context.Context) error { return p.mark(ctx, consumer) })
+	return p.store.runner().Own(ctx, func(ctx context.Context) error { return p.mark(ctx, consumer) })
 }
 
 func (p sqlParts) mark(ctx context.Context, consumer string) error {
@@ -50,24 +45,4 @@ func (p sqlParts) KeepRemainder(ctx context.Context, postponed inbox.Postponed, 
 
 func (s inPlace) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
 	return s.writeNested(ctx, func(ctx context.Context, text textFunc) error { return s.insert(ctx, r, wait, text) })
-}
-
-// memoryParts implements [ident.PartStore] for a Memory.
-type memoryParts struct{ memory *Memory }
-
-func (m *Memory) parts() ident.PartStore { return memoryParts{m} }
-
-func (p memoryParts) MarkSplitting(_ context.Context, consumer string) error {
-	p.memory.splitting.Store(consumer, true)
-	return nil
-}
-
-func (p memoryParts) IsSplitting(_ context.Context, consumer string) (bool, error) {
-	_, marked := p.memory.splitting.Load(consumer)
-	return marked, nil
-}
-
-// KeepRemainder does nothing, because a Memory does not survive a crash.
-func (memoryParts) KeepRemainder(context.Context, inbox.Postponed, delivery.Details, time.Duration) error {
-	return nil
 }

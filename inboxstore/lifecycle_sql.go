@@ -29,8 +29,8 @@ func (s *Store) write(ctx context.Context, fn func(ctx context.Context, text tex
 // restore before that code, to restore the planner settings.
 func (s *Store) writeShared(ctx context.Context, fn func(ctx context.Context, text textFunc, restore func() error) error, opts ...uow.Option) error {
 	return storage.RetryEscaped(func(text textFunc) error {
-		return s.ownPlain(ctx, func(ctx context.Context) error {
-			restore, err := s.planner.UseIndexes(ctx)
+		return s.runner().OwnPlain(ctx, func(ctx context.Context) error {
+			restore, err := s.db.UseIndexes(ctx)
 			if err != nil {
 				return err
 			}
@@ -43,7 +43,7 @@ func (s *Store) writeShared(ctx context.Context, fn func(ctx context.Context, te
 func (s *Store) writeNested(ctx context.Context, fn func(ctx context.Context, text textFunc) error) error {
 	return storage.RetryEscaped(func(text textFunc) error {
 		return s.work.Do(ctx, func(ctx context.Context) error {
-			restore, err := s.planner.UseIndexes(ctx)
+			restore, err := s.db.UseIndexes(ctx)
 			if err == nil {
 				err = fn(ctx, text)
 			}
@@ -56,7 +56,7 @@ func (s *Store) writeNested(ctx context.Context, fn func(ctx context.Context, te
 }
 
 func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
-	_, err = s.row(ctx, "find_record", []any{queue, id}, &seq, &state)
+	_, err = s.runner().Row(ctx, "find_record", []any{queue, id}, &seq, &state)
 	return seq, state, err
 }
 
@@ -65,7 +65,7 @@ func (s *Store) findRecord(ctx context.Context, queue, id string) (seq int64, st
 // [inbox.ErrInFlight] if that condition fails or the row does not exist.
 func (s *Store) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
-	found, err := s.row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockedColumns()...)
+	found, err := s.runner().Row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockedColumns()...)
 	if err != nil || !found {
 		return nil, cmp.Or(err, inbox.ErrInFlight)
 	}
@@ -91,7 +91,7 @@ func (s *Store) neverFailed(ctx context.Context, held *claim) (never bool, err e
 	if !s.has("lock_record") {
 		return false, nil
 	}
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.runner().Own(ctx, func(ctx context.Context) error {
 		r, err := s.lock(ctx, held.lease)
 		never = err == nil && !r.lastError.Valid
 		return err
@@ -117,7 +117,7 @@ func (s *Store) lockFailed(ctx context.Context, held *claim, failed *record) (*r
 
 // update saves r to its row, which the caller has locked, and ends the row's lease.
 func (s *Store) update(ctx context.Context, r *record, delay time.Duration, text textFunc) error {
-	_, err := s.exec(ctx, "update_record", r.seq, r.queue, r.state, r.key.Tenant, nullable(r.key.IdempotencyKey),
+	_, err := s.runner().Exec(ctx, "update_record", r.seq, r.queue, r.state, r.key.Tenant, nullable(r.key.IdempotencyKey),
 		text(r.metadata()), text(r.lastError.String), r.attempts, delay.Microseconds())
 	return err
 }
@@ -126,7 +126,7 @@ func (s *Store) update(ctx context.Context, r *record, delay time.Duration, text
 // [inbox.ErrInFlight] if the lease is lost.
 func (s *Store) fenced(ctx context.Context, statement string, args ...any) error {
 	var seq int64
-	if found, err := s.row(ctx, statement, args, &seq); err != nil || !found {
+	if found, err := s.runner().Row(ctx, statement, args, &seq); err != nil || !found {
 		return cmp.Or(err, inbox.ErrInFlight)
 	}
 	return nil
@@ -138,7 +138,7 @@ func (s *Store) fenced(ctx context.Context, statement string, args ...any) error
 func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 	outcome, _, err := s.deduplicate(ctx, r.confirmedKey(), delivery.BeginOptions{})
 	if err = unlessFresh(outcome, err); err == nil {
-		_, err = s.exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+		_, err = s.runner().Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
 	}
 	return err
 }
@@ -146,7 +146,7 @@ func (s *Store) requireUnhandled(ctx context.Context, r *record) error {
 // peekHead returns the ID of the first unfinished message of an ordering key, or "", without using
 // a transaction. known is false if the query fails or the driver does not support it.
 func (s *Store) peekHead(ctx context.Context, p inbox.Postponed) (id string, known bool) {
-	rows, err := s.work.Look(ctx, s.sql["postponed"], rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey)
+	rows, err := s.work.Look(ctx, s.db.Text("postponed"), rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey)
 	if err == nil {
 		_, err = sqlrows.First(rows, &id)
 	}
@@ -156,14 +156,14 @@ func (s *Store) peekHead(ctx context.Context, p inbox.Postponed) (id string, kno
 // deleteRetry deletes the row of a message in the retry queue, if there is one.
 func (s *Store) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
 	if s.has("unpostpone") {
-		_, err = s.exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
+		_, err = s.runner().Exec(ctx, "unpostpone", rowformat.RetryQueue(key.Consumer), key.MessageID)
 	}
 	return err
 }
 
 // inboxState returns the state of a message's inbox row, or "" if there is no row.
 func (s *Store) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
-	_, err = s.row(ctx, "exists", []any{consumer, id}, &state)
+	_, err = s.runner().Row(ctx, "exists", []any{consumer, id}, &state)
 	return state, err
 }
 
@@ -182,7 +182,7 @@ func (s *Store) insertDead(ctx context.Context, r *record, text textFunc) error 
 	}
 	key := r.key
 	r.origin.Invalid = ""
-	_, err := s.exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
+	_, err := s.runner().Exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
 		text(rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)), text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
 	if err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -64,9 +64,7 @@ type Memory struct {
 	observers  observers
 	pauses     pauses.Memory
 	splitting  sync.Map // the consumers that memoryParts has marked
-	copyReader
-	partStoreSource
-	lanesSource
+	handle
 }
 
 // identity is a message ID or an idempotency key, scoped to a consumer.
@@ -89,8 +87,7 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		failures: map[identity]*Failing{}, queues: map[string]*outboxstore.Memory{},
 		lastAccepted: map[string]int64{}, retries: map[identity]*memoryRetry{},
 	}
-	m.copyReader, m.partStoreSource = m.readCopy, m.parts
-	m.lanesSource = func() delivery.Lanes { return memoryLanes{m} }
+	m.handle = storeapi.Inbox{Lanes: memoryLanes{m}, Parts: memoryParts{m}, ReadCopy: m.readCopy}.Handle()
 	return m
 }
 

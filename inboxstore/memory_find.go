@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -211,4 +212,13 @@ func (r *record) fact(queue, state string) fact {
 	return fact{table: "stored", queue: queue, state: state, origin: r.origin, Finding: inbox.Finding{
 		Seq: r.seq, Topic: r.topic, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, Attempts: r.attempts, LastError: r.lastError.String,
 	}}
+}
+
+// reusedOf behaves like Store.reusedOf.
+func (m *Memory) reusedOf(consumer, id string, limit int) []holder {
+	var found []holder
+	for row := range m.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {
+		found = append(found, holder{row.consumer, row.value})
+	}
+	return firstOfEach(found, limit)
 }

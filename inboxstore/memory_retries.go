@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -153,4 +155,22 @@ func (q memoryRetries) Release(_ context.Context, releases []outboxstore.Release
 
 func (q memoryRetries) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	return q.Release(ctx, released(rejections))
+}
+
+// memoryParts implements [ident.PartStore] for a Memory.
+type memoryParts struct{ memory *Memory }
+
+func (p memoryParts) MarkSplitting(_ context.Context, consumer string) error {
+	p.memory.splitting.Store(consumer, true)
+	return nil
+}
+
+func (p memoryParts) IsSplitting(_ context.Context, consumer string) (bool, error) {
+	_, marked := p.memory.splitting.Load(consumer)
+	return marked, nil
+}
+
+// KeepRemainder does nothing, because a Memory does not survive a crash.
+func (memoryParts) KeepRemainder(context.Context, inbox.Postponed, delivery.Details, time.Duration) error {
+	return nil
 }

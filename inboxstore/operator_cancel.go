@@ -213,7 +213,7 @@ func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) er
 	// Postpone and Bury lock the failure count first. The same order prevents deadlocks. Deleting a
 	// missing count would lock a gap at Repeatable Read on MySQL and MariaDB.
 	if c.failure != nil {
-		if _, err := s.exec(ctx, "forget", c.consumer, c.id); err != nil {
+		if _, err := s.runner().Exec(ctx, "forget", c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -302,7 +302,7 @@ func (s *Store) deleteOthers(ctx context.Context, c *copies, seq int64) (err err
 			// Only a dead row can share the queue; see superseded in dialect/mysql/dead.sql.
 			_, err = s.consumers(ctx, "discard_dead", seqList(other.Seq))
 		default:
-			_, err = s.exec(ctx, "unpostpone", other.queue, c.id)
+			_, err = s.runner().Exec(ctx, "unpostpone", other.queue, c.id)
 		}
 		if err != nil {
 			return err

@@ -14,10 +14,10 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // copies holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
@@ -306,10 +306,10 @@ func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
 			seqs, bySeq[f.Seq] = append(seqs, f.Seq), &rows[i]
 		}
 	}
-	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(marks uow.Rows) error {
+	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
 		var seq, erased int64
 		var canceled storage.Time
-		if err := marks.Scan(&seq, &canceled, &erased); err != nil {
+		if err := scan(&seq, &canceled, &erased); err != nil {
 			return err
 		}
 		f := bySeq[seq]

@@ -115,9 +115,9 @@ func (s *Store) listDead(ctx context.Context, f DeadFilter, payload bool) (found
 		return nil, err
 	}
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	err = s.read(ctx, func(ctx context.Context) error {
+	err = s.runner().Read(ctx, func(ctx context.Context) error {
 		found = nil
-		return s.each(ctx, "list_dead", args, func(scan func(...any) error) error {
+		return s.runner().Each(ctx, "list_dead", args, func(scan func(...any) error) error {
 			row, err := scanDead(scan)
 			found = append(found, row)
 			return err
@@ -248,7 +248,7 @@ func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOpe
 // operatePage runs an operation in one transaction and returns the consumer of each changed row.
 // After a lock timeout, it divides the page, and skips the single rows that time out.
 func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOperation) (changed []string, err error) {
-	err = s.own(ctx, func(ctx context.Context) (err error) {
+	err = s.runner().Own(ctx, func(ctx context.Context) (err error) {
 		changed, err = operation(ctx, page)
 		return err
 	})
@@ -277,7 +277,7 @@ func divide(page []int64) [][]int64 { return slices.Collect(slices.Chunk(page, (
 
 // consumers runs a statement that returns consumer names.
 func (s *Store) consumers(ctx context.Context, name string, args ...any) (consumers []string, err error) {
-	err = s.each(ctx, name, args, func(scan func(...any) error) error {
+	err = s.runner().Each(ctx, name, args, func(scan func(...any) error) error {
 		var consumer string
 		err := scan(&consumer)
 		consumers = append(consumers, consumer)
@@ -374,7 +374,7 @@ var errNotReplayable = errors.New("the message is no longer dead, or another mes
 
 // edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
 func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
-	switch dead, err := s.exec(ctx, "hold_dead", seq); {
+	switch dead, err := s.runner().Exec(ctx, "hold_dead", seq); {
 	case err != nil:
 		return err
 	case dead == 0:
@@ -387,7 +387,7 @@ func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) s
 	r.edit(m)
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 	return storage.EditStatements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
-		return s.exec(ctx, statement, args...)
+		return s.runner().Exec(ctx, statement, args...)
 	}}.Apply(seq, m, text)
 }
 
@@ -397,7 +397,7 @@ func (s *Store) deadRecord(ctx context.Context, seq int64) (*record, error) {
 	var r record
 	var metadata string
 	skip := new(any)
-	_, err := s.row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
+	_, err := s.runner().Row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
 		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
 	if err != nil || r.seq != seq {
 		return nil, cmp.Or(err, errNotReplayable)
@@ -422,8 +422,8 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 		return row, errors.Join(s.Validate(), ErrNoRow)
 	}
 	found := false
-	err := s.read(ctx, func(ctx context.Context) error {
-		return s.each(ctx, "read_as_was", []any{seq, rowformat.OriginalMark}, func(scan func(...any) error) (err error) {
+	err := s.runner().Read(ctx, func(ctx context.Context) error {
+		return s.runner().Each(ctx, "read_as_was", []any{seq, rowformat.OriginalMark}, func(scan func(...any) error) (err error) {
 			row.DeadRow, err = scanDead(scan)
 			row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
 			return err

@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -144,10 +145,10 @@ func (s *Store) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx)
 // attempts returns the number of recorded attempts of a message ID, by consumer and tenant.
 func (tx eraseTx) attempts(ctx context.Context, id string) (map[string]map[string]int, error) {
 	counts := map[string]map[string]int{}
-	return counts, tx.erase.Each(ctx, "count_attempts", []any{id}, func(rows uow.Rows) error {
+	return counts, tx.erase.Each(ctx, "count_attempts", []any{id}, func(scan sqlrun.Scan) error {
 		var consumer, tenant string
 		var n int
-		err := rows.Scan(&consumer, &tenant, &n)
+		err := scan(&consumer, &tenant, &n)
 		if counts[consumer] == nil {
 			counts[consumer] = map[string]int{}
 		}
@@ -266,12 +267,12 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 		if statement == "scan_messages" || statement == "scan_stored" {
 			args = []any{r.erasure.Tenant, last.seq, erasePage}
 		}
-		page, err := optional.Query(ctx, r.store.optional.erase, statement, args, func(rows uow.Rows) (row scanned, err error) {
+		page, err := optional.Query(ctx, r.store.optional.erase, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.selected}
 			if statement == "scan_messages" {
 				dest = append(dest, &row.metadata)
 			}
-			err = rows.Scan(dest...)
+			err = scan(dest...)
 			return row, err
 		})
 		for _, row := range page {
@@ -387,12 +388,6 @@ func eraseOption(e inbox.Erasure) uow.Option {
 
 // The tenant is not sent to the broker, so the inbox's copy of an outbox message often has none.
 
-func init() {
-	erasure.EraseWithCopies = func(ctx context.Context, in erasure.Store, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, []erasure.Message, error) {
-		return in.(*Store).erase(ctx, e, sources)
-	}
-}
-
 func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, []erasure.Message, error) {
 	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return inbox.EraseResult{}, nil, err
@@ -451,9 +446,9 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 	all := len(rows) > 0
 	for _, row := range rows {
 		var same bool
-		err := tx.erase.Each(ctx, "payload", []any{row.Seq}, func(rows uow.Rows) error {
+		err := tx.erase.Each(ctx, "payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
 			var payload []byte
-			err := rows.Scan(&payload)
+			err := scan(&payload)
 			same = source.Matches(row.Topic, payload)
 			return err
 		})

@@ -203,10 +203,10 @@ func (s *Store) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c
 	if plan.cancel || plan.failure || plan.mark {
 		// Create the failure count before deleting it. A handler that fails now must then wait for
 		// this transaction, and requireUnerased sees the erasure.
-		if _, err := s.row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
+		if _, err := s.runner().Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
 			return err
 		}
-		if _, err := s.exec(ctx, "forget", c.consumer, c.id); err != nil {
+		if _, err := s.runner().Exec(ctx, "forget", c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -239,7 +239,7 @@ func (s *Store) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c
 
 func (s *Store) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 	if row.state != recordProcessed { // a dead or retrying copy that another delivery has superseded
-		_, err := s.exec(ctx, "unpostpone", row.queue, row.MessageID)
+		_, err := s.runner().Exec(ctx, "unpostpone", row.queue, row.MessageID)
 		return err
 	}
 	var editor any
@@ -289,7 +289,7 @@ func (s *Store) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant 
 
 func (s *Store) insertEmpty(ctx context.Context, c *copies, tenant string) (seq int64, err error) {
 	topic := cmp.Or(c.failure, &fact{}).Topic
-	if _, err := s.exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, "{}", "", 0, tenant, nil); err != nil {
+	if _, err := s.runner().Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, "{}", "", 0, tenant, nil); err != nil {
 		return 0, err
 	}
 	seq, _, err = s.findRecord(ctx, c.consumer, c.id)

@@ -6,7 +6,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // A processed message may have only its inbox row. It has no data to erase, but needs a mark, or
@@ -22,8 +22,8 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 	}
 	for last := (holder{}); ; {
 		args := []any{last.consumer, last.id, erasePage}
-		page, err := optional.Query(ctx, r.store.optional.erase, "scan_processed", args, func(rows uow.Rows) (row scanned, err error) {
-			err = rows.Scan(&row.consumer, &row.id, &row.tenant)
+		page, err := optional.Query(ctx, r.store.optional.erase, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
+			err = scan(&row.consumer, &row.id, &row.tenant)
 			return row, err
 		})
 		if err != nil {
@@ -83,9 +83,9 @@ func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
 		return nil
 	}
 	var seqs []int64
-	err := tx.erase.Each(ctx, "insert_stripped", []any{messageList(keys)}, func(rows uow.Rows) error {
+	err := tx.erase.Each(ctx, "insert_stripped", []any{messageList(keys)}, func(scan sqlrun.Scan) error {
 		var seq int64
-		err := rows.Scan(&seq)
+		err := scan(&seq)
 		seqs = append(seqs, seq)
 		return err
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -37,14 +38,14 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return nil, err
 	}
-	err = s.read(ctx, func(ctx context.Context) error {
+	err = s.runner().Read(ctx, func(ctx context.Context) error {
 		found = nil
 		part, limit := filter.Error, filter.Limit
 		if filter.Group != "" {
 			part, limit = cmp.Or(part, fingerprint.Literal(filter.Group)), outboxstore.FailuresRead
 		}
 		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
-		return s.each(ctx, "failures", args, func(scan func(...any) error) error {
+		return s.runner().Each(ctx, "failures", args, func(scan func(...any) error) error {
 			f, err := scanFailing(scan)
 			if len(found) < filter.Limit && (filter.Group == "" || fingerprint.Matches(filter.Group, f.LastError)) {
 				found = append(found, f)
@@ -105,20 +106,20 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	var dead, failing failureRows
 	readDead := func(ctx context.Context) error {
 		dead, failing = failureRows{dead: true}, failureRows{}
-		return s.each(ctx, "dead_errors", args, dead.scan)
+		return s.runner().Each(ctx, "dead_errors", args, dead.scan)
 	}
 	err = s.optional.expiries.table.Do(txmark.Separate(ctx), func(ctx context.Context, tx optional.Tx) error {
 		if err := readDead(ctx); err != nil {
 			return err
 		}
-		return tx.Each(ctx, "errors", args, func(rows uow.Rows) error { return failing.scan(rows.Scan) })
+		return tx.Each(ctx, "errors", args, func(scan sqlrun.Scan) error { return failing.scan(scan) })
 	}, uow.ReadOnly())
 	if errors.Is(err, errors.ErrUnsupported) {
-		err = s.read(ctx, func(ctx context.Context) error {
+		err = s.runner().Read(ctx, func(ctx context.Context) error {
 			if err := readDead(ctx); err != nil {
 				return err
 			}
-			return s.each(ctx, "failing_errors", args, failing.scan)
+			return s.runner().Each(ctx, "failing_errors", args, failing.scan)
 		})
 	}
 	if err != nil {

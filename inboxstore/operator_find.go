@@ -65,10 +65,10 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 		}
 		return s.optional.states.Explain(ctx, found)
 	}
-	if s.planner.Sharing(ctx) {
+	if s.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {
-		err = s.read(ctx, find)
+		err = s.runner().Read(ctx, find)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: find: %w", err)
@@ -94,7 +94,7 @@ func (s *Store) holders(ctx context.Context, l Lookup) ([]holder, error) {
 
 // keyed runs a statement that selects messages by idempotency key.
 func (s *Store) keyed(ctx context.Context, statement string, args ...any) (found []holder, err error) {
-	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
+	err = s.runner().Each(ctx, statement, args, func(scan func(...any) error) error {
 		var h holder
 		err := scan(&h.consumer, &h.id)
 		h.consumer = rowformat.Consumer(h.consumer)
@@ -138,7 +138,7 @@ type fact struct {
 type facts []fact
 
 func (s *Store) facts(ctx context.Context, messageID string) (rows facts, err error) {
-	err = s.each(ctx, "find_message", []any{messageID}, func(scan func(...any) error) error {
+	err = s.runner().Each(ctx, "find_message", []any{messageID}, func(scan func(...any) error) error {
 		f := fact{Finding: inbox.Finding{MessageID: messageID}}
 		var at, finished, until, now storage.Time
 		err := scan(&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,

@@ -35,7 +35,7 @@ func (s *Store) reusedOf(ctx context.Context, consumer, id string, limit int) ([
 			continue
 		}
 		args := []any{queue, from, to, limit, rowformat.HeaderUUID(id), reusedExamined}
-		err := s.each(ctx, "find_reused", args, func(scan func(...any) error) error {
+		err := s.runner().Each(ctx, "find_reused", args, func(scan func(...any) error) error {
 			var rowID string
 			var payload []byte
 			key := inbox.Key{MessageID: id}
@@ -53,15 +53,6 @@ func (s *Store) reusedOf(ctx context.Context, consumer, id string, limit int) ([
 		}
 	}
 	return firstOfEach(found, limit), nil
-}
-
-// reusedOf behaves like Store.reusedOf.
-func (m *Memory) reusedOf(consumer, id string, limit int) []holder {
-	var found []holder
-	for row := range m.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {
-		found = append(found, holder{row.consumer, row.value})
-	}
-	return firstOfEach(found, limit)
 }
 
 // firstOfEach sorts the messages, and returns up to limit distinct messages of each consumer.

@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -198,12 +199,12 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
 	read := 0
 	args := []any{consumer, after, forgetChunk, consumer + rowformat.OriginalSuffix(1)}
-	err = tx.forget.Each(ctx, "page", args, func(rows uow.Rows) error {
+	err = tx.forget.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
 		var row forgetRow
 		var state string
 		var at storage.Time
 		var leased int
-		if err := rows.Scan(&row.id, &state, &at, &leased, &row.stored, &row.original); err != nil {
+		if err := scan(&row.id, &state, &at, &leased, &row.stored, &row.original); err != nil {
 			return err
 		}
 		read++
@@ -234,14 +235,14 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 	}
 	args, marked := []any{seqList(seqs...)}, map[int64]bool{}
 	if tx.forget.Has("lock_stored") {
-		if err := tx.forget.Each(ctx, "lock_stored", args, func(uow.Rows) error { return nil }); err != nil {
+		if err := tx.forget.Each(ctx, "lock_stored", args, func(sqlrun.Scan) error { return nil }); err != nil {
 			return nil, err
 		}
 	}
-	return marked, tx.cancel.Each(ctx, "marks", args, func(rows uow.Rows) error {
+	return marked, tx.cancel.Each(ctx, "marks", args, func(scan sqlrun.Scan) error {
 		var seq, erased int64
 		var canceled storage.Time
-		err := rows.Scan(&seq, &canceled, &erased)
+		err := scan(&seq, &canceled, &erased)
 		marked[seq] = erased == 1 || !canceled.UTC().IsZero()
 		return err
 	})
@@ -274,9 +275,9 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 			if open = nil; !tx.Has("writers") {
 				return nil
 			}
-			return tx.Each(ctx, "writers", nil, func(rows uow.Rows) error {
+			return tx.Each(ctx, "writers", nil, func(scan sqlrun.Scan) error {
 				var id string
-				err := rows.Scan(&id)
+				err := scan(&id)
 				if earlier == nil || slices.Contains(earlier, id) {
 					open = append(open, id)
 				}

@@ -78,7 +78,10 @@ func (s *Store) now(ctx context.Context) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("dialect %s needs purge.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	var micros int64
-	err := s.read(ctx, func(ctx context.Context) error { return s.purgeSQL.Row(ctx, "clock", nil, &micros) })
+	err := s.runner().Read(ctx, func(ctx context.Context) error {
+		_, err := s.purgeSQL.Row(ctx, "clock", nil, &micros)
+		return err
+	})
 	return time.UnixMicro(micros), err
 }
 

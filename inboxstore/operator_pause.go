@@ -98,7 +98,7 @@ func (s *Store) resume(ctx context.Context, consumer string) (changed bool, err 
 		return s.extendGrace(ctx, list, consumer)
 	}
 	if _, noTx := s.work.Conn(ctx); noTx != nil {
-		err = s.own(ctx, end, uow.At(sql.LevelReadCommitted))
+		err = s.runner().Own(ctx, end, uow.At(sql.LevelReadCommitted))
 	} else {
 		err = s.work.Do(ctx, end)
 	}

@@ -67,9 +67,9 @@ func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (fo
 		return nil, err
 	}
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	err = s.read(ctx, func(ctx context.Context) error {
+	err = s.runner().Read(ctx, func(ctx context.Context) error {
 		found = nil
-		return s.each(ctx, "list_postponed", args, func(scan func(...any) error) error {
+		return s.runner().Each(ctx, "list_postponed", args, func(scan func(...any) error) error {
 			row, err := scanWaiting(scan)
 			found = append(found, row)
 			return err

@@ -4,25 +4,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -34,9 +31,8 @@ const DefaultLockWait = 5 * time.Second
 // between calls.
 type Store struct {
 	work        *uow.UnitOfWork
-	sql         dialect.Queries
 	transitions transitions
-	planner     *queryplan.Planner
+	db          *sqlrun.Runner
 	lockWait    time.Duration
 	lockWaitArg any                    // lockWait as the argument of a statement
 	searchPath  atomic.Pointer[string] // the last search path that begin read, or nil
@@ -51,14 +47,12 @@ type Store struct {
 	renames     sync.Map // consumer to former name
 	optional    optionalFeatures
 	protection  protection
-	purgeSQL    *purge.SQL
+	purgeSQL    *sqlrun.Runner
 	purges      purge.Series
-	lagProbe
-	copyReader
-	copyMover
-	partStoreSource
-	lanesSource
+	handle
 }
+
+type handle = storeapi.InboxHandle
 
 // Option configures a [Store].
 type Option func(*Store)
@@ -80,7 +74,7 @@ func MaxPayload(bytes int) Option { return func(s *Store) { s.maxPayload = bytes
 // arguments are reported later: by [Store.Validate], by router.New, or when the store is first
 // used.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
-	s := &Store{work: work, lockWait: DefaultLockWait, maxPayload: outboxstore.DefaultMaxPayload}
+	s := &Store{work: work, db: sqlrun.New(work, files...), lockWait: DefaultLockWait, maxPayload: outboxstore.DefaultMaxPayload}
 	s.transitions = byCopy{s}
 	for _, opt := range opts {
 		opt(s)
@@ -89,11 +83,12 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	if s.configErr = work.Validate(); s.configErr != nil {
 		return s
 	}
-	s.optional, s.planner = newOptionalFeatures(work), queryplan.New(work)
-	s.purgeSQL, s.lagProbe, s.copyReader, s.copyMover = purge.NewSQL(work), s.purgeLag, s.readCopy, s.moveCopy
-	s.partStoreSource, s.lanesSource = s.parts, func() delivery.Lanes { return sqlLanes{s} }
-	var err error
-	s.sql, err = load(work.Dialect())
+	s.optional, s.purgeSQL = newOptionalFeatures(work), sqlrun.New(work, purge.File)
+	s.handle = storeapi.Inbox{Lanes: sqlLanes{s}, Parts: sqlParts{s}, ReadCopy: s.readCopy, MoveCopy: s.moveCopy, PurgeLag: s.purgeLag, Erase: s.erase}.Handle()
+	err := s.db.Err()
+	if err != nil {
+		err = fmt.Errorf("inboxstore: %w", err)
+	}
 	if s.has("lock_record") && s.has("postpone") {
 		s.transitions = inPlace{s}
 	}
@@ -113,7 +108,7 @@ func (s *Store) Validate() error {
 var errNoStore = errors.New("inboxstore: the store is nil; pass inboxstore.New(work)")
 
 // has reports whether the dialect defines the optional statement name.
-func (s *Store) has(name string) bool { return s != nil && s.sql[name] != "" }
+func (s *Store) has(name string) bool { return s != nil && s.db != nil && s.db.Has(name) }
 
 // LockWait returns how long [Store.TryBegin] waits for another delivery of the same message. The
 // [LockWait] option sets this timeout.
@@ -141,18 +136,18 @@ func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	if err := s.work.CheckSchema(ctx, s.sql["version"], s.sql["probe"]); err != nil {
+	if err := s.work.CheckSchema(ctx, s.db.Text("version"), s.db.Text("probe")); err != nil {
 		return fmt.Errorf("inboxstore: %w", err)
 	}
 	var level string
 	busyTimeout, problem := 1, ""
-	err := s.read(ctx, func(ctx context.Context) error {
-		_, err := s.row(ctx, "isolation", nil, &level)
+	err := s.runner().Read(ctx, func(ctx context.Context) error {
+		_, err := s.runner().Row(ctx, "isolation", nil, &level)
 		if err == nil && s.has("patience") {
-			_, err = s.row(ctx, "patience", nil, &busyTimeout)
+			_, err = s.runner().Row(ctx, "patience", nil, &busyTimeout)
 		}
 		if err == nil && s.has("faults") {
-			_, err = s.row(ctx, "faults", nil, &problem)
+			_, err = s.runner().Row(ctx, "faults", nil, &problem)
 		}
 		return err
 	})
@@ -168,73 +163,6 @@ func (s *Store) Check(ctx context.Context) error {
 		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
 	}
 	return nil
-}
-
-// conn returns the transaction in ctx.
-func (s *Store) conn(ctx context.Context) (uow.Conn, error) {
-	if err := s.Validate(); err != nil {
-		return nil, err
-	}
-	return s.work.StoreConn(ctx)
-}
-
-// query runs the named statement in the transaction of ctx.
-func (s *Store) query(ctx context.Context, name string, args []any) (uow.Rows, error) {
-	conn, err := s.conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return queryplan.Run(ctx, s.planner, s.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
-}
-
-// row runs a statement that returns at most one row and scans it.
-func (s *Store) row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
-	rows, err := s.query(ctx, name, args)
-	if err != nil {
-		return false, err
-	}
-	return sqlrows.First(rows, dest...)
-}
-
-// each runs a statement and calls fn for every row.
-func (s *Store) each(ctx context.Context, name string, args []any, fn func(sqlrows.Scan) error) error {
-	rows, err := s.query(ctx, name, args)
-	if err != nil {
-		return err
-	}
-	return sqlrows.Each(rows, fn)
-}
-
-// exec runs a statement that returns no rows.
-func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {
-	conn, err := s.conn(ctx)
-	if err != nil {
-		return 0, err
-	}
-	return queryplan.Run(ctx, s.planner, s.sql, name, func(query string) (int64, error) { return conn.Exec(ctx, query, args...) })
-}
-
-// own runs fn in a new transaction, even if ctx already carries a transaction. Table scans are
-// disabled in it; see package queryplan.
-func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
-	if err := s.Validate(); err != nil {
-		return err
-	}
-	return s.ownPlain(ctx, s.planner.Own(fn), opts...)
-}
-
-// ownPlain is like own, but saves the round trip for the planner settings. The statements of fn must
-// not depend on them.
-func (s *Store) ownPlain(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
-	if err := s.Validate(); err != nil {
-		return err
-	}
-	return s.work.Do(txmark.Separate(ctx), fn, append(opts, uow.Retry(5))...)
-}
-
-// read is like own, but the transaction is read-only.
-func (s *Store) read(ctx context.Context, fn func(ctx context.Context) error) error {
-	return s.own(ctx, fn, uow.ReadOnly())
 }
 
 // readText is an [engine.Reader].
@@ -265,21 +193,6 @@ func lockTimeout(d time.Duration) string { return strconv.FormatInt(d.Millisecon
 var files = []string{
 	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
 	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql",
-}
-
-// load merges the statements of a dialect's files into one set. It returns all problems joined in
-// one error.
-func load(d dialect.Dialect) (dialect.Queries, error) {
-	all := dialect.Queries{}
-	var errs []error
-	for _, file := range files {
-		queries, err := d.Load(file)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("inboxstore: %w", err))
-		}
-		maps.Copy(all, queries)
-	}
-	return all, errors.Join(errs...)
 }
 
 // optionalFeatures holds the features that need the tables of migration 3 or later.
@@ -313,4 +226,12 @@ func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
 
 		expiries: newExpiries(work),
 	}
+}
+
+// runner returns the store's runner. For an invalid store, it returns a runner whose statements fail.
+func (s *Store) runner() *sqlrun.Runner {
+	if err := s.Validate(); err != nil {
+		return sqlrun.Failed(err)
+	}
+	return s.db
 }

@@ -135,7 +135,7 @@ func (s *Store) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration
 		return err
 	}
 	var path *string
-	err = s.each(ctx, statement, args, func(scan func(...any) error) error {
+	err = s.runner().Each(ctx, statement, args, func(scan func(...any) error) error {
 		var fresh *string
 		if err := scan(&fresh, &path); err != nil || fresh == nil {
 			return err
@@ -206,7 +206,7 @@ func (s *Store) findBatch(ctx context.Context, b *keyBatch) error {
 	if !s.has(statement) {
 		statement, dest = "find_batch", dest[:2]
 	}
-	return s.each(ctx, statement, []any{b.keys[0].Consumer, string(list)}, func(scan func(...any) error) error {
+	return s.runner().Each(ctx, statement, []any{b.keys[0].Consumer, string(list)}, func(scan func(...any) error) error {
 		if err := scan(dest...); err != nil {
 			return err
 		}
@@ -272,10 +272,10 @@ func (s *Store) TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes 
 	}
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
 	if outcomes, err = fenceOrBegin(ctx, s, keys, s.fence, s.beginWithin(min(s.lockWait, sharedWait), opts)); err == nil {
-		_, err = s.exec(ctx, "guard")
+		_, err = s.runner().Exec(ctx, "guard")
 	}
 	return outcomes, func(ctx context.Context) error {
-		_, err := s.exec(ctx, "unguard")
+		_, err := s.runner().Exec(ctx, "unguard")
 		return err
 	}, err
 }

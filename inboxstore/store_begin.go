@@ -97,7 +97,7 @@ func (s *Store) begin(ctx context.Context, key inbox.Key) (state, first string, 
 	}{args: [5]any(s.beginArgs(key))}
 	lastPath := deref(s.searchPath.Load())
 	call.found.String, call.path.String, call.dest = stateFresh, lastPath, [2]any{&call.found, &call.path}
-	read, err := s.row(ctx, s.variant(key, "begin", "begin_keyless"), call.args[:], call.dest[:]...)
+	read, err := s.runner().Row(ctx, s.variant(key, "begin", "begin_keyless"), call.args[:], call.dest[:]...)
 	if read && err == nil {
 		if call.path.String != lastPath {
 			path := call.path.String
@@ -140,10 +140,10 @@ func (s *Store) beginArgs(key inbox.Key) []any {
 
 func (s *Store) find(ctx context.Context, key inbox.Key) (state, first string, err error) {
 	if !s.has("find_first") {
-		_, err = s.row(ctx, "find", lookup(key), &state)
+		_, err = s.runner().Row(ctx, "find", lookup(key), &state)
 		return state, "", err
 	}
-	_, err = s.row(ctx, s.variant(key, "find_first", "find_first_keyless"), lookup(key), &state, &first)
+	_, err = s.runner().Row(ctx, s.variant(key, "find_first", "find_first_keyless"), lookup(key), &state, &first)
 	return state, first, err
 }
 
@@ -165,8 +165,8 @@ func (s *Store) Complete(context.Context, inbox.Key) error { return nil }
 func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	var state string
 	var found bool
-	err := s.ownPlain(ctx, func(ctx context.Context) (err error) {
-		found, err = s.row(ctx, "exists", []any{key.Consumer, key.MessageID}, &state)
+	err := s.runner().OwnPlain(ctx, func(ctx context.Context) (err error) {
+		found, err = s.runner().Row(ctx, "exists", []any{key.Consumer, key.MessageID}, &state)
 		return err
 	})
 	if err != nil {
@@ -217,7 +217,7 @@ func (s *Store) peekState(ctx context.Context, key inbox.Key) (state, id string,
 	if !s.has(statement) {
 		statement, dest = "find", dest[:1]
 	}
-	rows, err := s.work.Look(ctx, s.sql[statement], lookup(key)...)
+	rows, err := s.work.Look(ctx, s.db.Text(statement), lookup(key)...)
 	if err == nil {
 		_, err = sqlrows.First(rows, dest...)
 	}
@@ -265,12 +265,12 @@ func (s *Store) discardStale(ctx context.Context, key inbox.Key, opts delivery.B
 		return false, nil
 	}
 	var one int
-	found, err := s.row(ctx, "retry_exists", []any{key.Consumer, key.MessageID, held.lease.Seq}, &one)
+	found, err := s.runner().Row(ctx, "retry_exists", []any{key.Consumer, key.MessageID, held.lease.Seq}, &one)
 	if err != nil || found || held.isAcked() {
 		return false, err
 	}
-	err = s.planner.Borrowed(func(ctx context.Context) error {
-		_, err := s.exec(ctx, "unstage", key.Consumer, key.MessageID)
+	err = s.db.Borrowed(func(ctx context.Context) error {
+		_, err := s.runner().Exec(ctx, "unstage", key.Consumer, key.MessageID)
 		return err
 	})(ctx)
 	return true, err

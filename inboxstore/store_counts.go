@@ -51,9 +51,9 @@ func (s *Store) countQueues(ctx context.Context, queues []string) (byQueue map[s
 	if err != nil {
 		return nil, err
 	}
-	err = s.read(ctx, func(ctx context.Context) error {
+	err = s.runner().Read(ctx, func(ctx context.Context) error {
 		byQueue = make(map[string]queueCount, len(queues))
-		return s.each(ctx, "count_queues", []any{outboxstore.StatsLimit, string(list)}, func(scan func(...any) error) error {
+		return s.runner().Each(ctx, "count_queues", []any{outboxstore.StatsLimit, string(list)}, func(scan func(...any) error) error {
 			var position int
 			var c queueCount
 			var age *int64

@@ -63,8 +63,8 @@ func (s *Store) changeLease(ctx context.Context, statement string, key inbox.Key
 		return err
 	}
 	var n int64
-	err := s.planner.WhileSmall(ctx, s.sql["before_lease"], func() (err error) {
-		n, err = s.exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
+	err := s.db.WhileSmall(ctx, "before_lease", func() (err error) {
+		n, err = s.runner().Exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
 		return err
 	})
 	switch {
@@ -82,7 +82,7 @@ func (s *Store) expire(ctx context.Context, key inbox.Key) (freed bool, left tim
 	args := s.beginArgs(key)
 	var micros, n int64
 	if s.has("lease_left") {
-		if _, err := s.row(ctx, "lease_left", args, &micros); err != nil || micros > 0 {
+		if _, err := s.runner().Row(ctx, "lease_left", args, &micros); err != nil || micros > 0 {
 			return false, microseconds(micros), err
 		}
 	}
@@ -90,8 +90,8 @@ func (s *Store) expire(ctx context.Context, key inbox.Key) (freed bool, left tim
 	var current int64
 	// The statement looks up two rows, for which the limit of before_lease is too low. It runs only
 	// after a conflict with a leased row, so it can afford the round trips at any table size.
-	err = s.planner.Borrowed(func(ctx context.Context) error {
-		_, err := s.row(ctx, "expire", args, &n, &current, &restored)
+	err = s.db.Borrowed(func(ctx context.Context) error {
+		_, err := s.runner().Row(ctx, "expire", args, &n, &current, &restored)
 		return err
 	})(ctx)
 	return n > 0, microseconds(max(micros, current)), err

@@ -147,9 +147,9 @@ func (s *Store) backlogOf(ctx context.Context, counts queueCounts, consumer stri
 		rest.Stalled = 0
 	}
 	if rest.Pending+rest.Dead > 0 && s.has("count_by_topic") {
-		err = s.read(ctx, func(ctx context.Context) error {
+		err = s.runner().Read(ctx, func(ctx context.Context) error {
 			byTopic = nil
-			return s.each(ctx, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan func(...any) error) error {
+			return s.runner().Each(ctx, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan func(...any) error) error {
 				b := rest
 				err := scan(&b.Topic, &b.Pending, &b.Dead)
 				byTopic = append(byTopic, b)

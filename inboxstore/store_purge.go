@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -69,8 +70,8 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 	}
 	// Delete used sequence numbers, as outboxstore.Store.Purge does.
 	for deleted := int64(limit); s.has("purge_numbers") && deleted > 0 && deleted >= int64(limit); {
-		err := s.own(ctx, func(ctx context.Context) (err error) {
-			deleted, err = s.exec(ctx, "purge_numbers", limit)
+		err := s.runner().Own(ctx, func(ctx context.Context) (err error) {
+			deleted, err = s.runner().Exec(ctx, "purge_numbers", limit)
 			return err
 		})
 		if err != nil {
@@ -105,18 +106,16 @@ func (s *Store) purgeKinds(keep Retention) []purge.Kind {
 	}
 	dead := func(ctx context.Context, c *purge.Chunk) (int64, error) { return s.purgeFinished(ctx, c, recordDead) }
 	return []purge.Kind{
-		{Name: "processed", Age: keep.Processed, Delete: in(s.ownPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
-		{Name: "stored", Age: keep.Stored, Delete: in(s.own, s.purgeStored), Oldest: "oldest_stored", Args: []any{recordProcessed}},
-		{Name: "dead", Age: keep.Dead, Delete: in(s.own, dead), Oldest: "oldest_stored", Args: []any{recordDead}},
-		{Name: "failure", Age: keep.failures(), Delete: in(s.own, s.purgeFailures), Oldest: "oldest_failure"},
+		{Name: "processed", Age: keep.Processed, Delete: in(s.db.OwnPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
+		{Name: "stored", Age: keep.Stored, Delete: in(s.db.Own, s.purgeStored), Oldest: "oldest_stored", Args: []any{recordProcessed}},
+		{Name: "dead", Age: keep.Dead, Delete: in(s.db.Own, dead), Oldest: "oldest_stored", Args: []any{recordDead}},
+		{Name: "failure", Age: keep.failures(), Delete: in(s.db.Own, s.purgeFailures), Oldest: "oldest_failure"},
 	}
 }
 
-type lagProbe = purge.Probe
-
 // purgeLag returns how far the oldest deletable row is past its retention.
 func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
-	err = s.read(ctx, func(ctx context.Context) (err error) {
+	err = s.runner().Read(ctx, func(ctx context.Context) (err error) {
 		lag, err = s.purges.Lag(ctx, s.purgeSQL, s.purgeKinds(Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}))
 		return err
 	})
@@ -126,16 +125,16 @@ func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (lag time.Du
 // purgeFinished deletes expired stored messages in the given state.
 func (s *Store) purgeFinished(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
 	if s.purgeSQL.Has("delete_stored") {
-		return s.purgeSQL.Delete(ctx, c, "delete_stored", c.From.Seq, state)
+		return c.Delete(ctx, s.purgeSQL, "delete_stored", c.From.Seq, state)
 	}
-	return s.exec(ctx, "purge_stored", state, c.Age.Microseconds(), c.Limit)
+	return s.runner().Exec(ctx, "purge_stored", state, c.Age.Microseconds(), c.Limit)
 }
 
 func (s *Store) purgeFailures(ctx context.Context, c *purge.Chunk) (int64, error) {
 	if s.purgeSQL.Has("delete_failures") {
-		return s.purgeSQL.Delete(ctx, c, "delete_failures")
+		return c.Delete(ctx, s.purgeSQL, "delete_failures")
 	}
-	return s.exec(ctx, "purge_failures", c.Age.Microseconds(), c.Limit)
+	return s.runner().Exec(ctx, "purge_failures", c.Age.Microseconds(), c.Limit)
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
@@ -172,28 +171,28 @@ func (s *Store) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inb
 	var key inbox.Key
 	ordered := s.purgeSQL.Has("delete_inbox")
 	if ordered && s.purgeSQL.Has("has_age_index") {
-		if err := s.purgeSQL.Row(ctx, "has_age_index", nil, &ordered); err != nil {
+		if _, err := s.purgeSQL.Row(ctx, "has_age_index", nil, &ordered); err != nil {
 			return nil, err
 		}
 	}
 	if ordered {
-		if _, err := s.planner.UseIndexes(ctx); err != nil {
+		if _, err := s.db.UseIndexes(ctx); err != nil {
 			return nil, err
 		}
-		_, err = s.purgeSQL.Scan(ctx, c, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, func(purge.Cursor) { keys = append(keys, key) })
+		_, err = c.Scan(ctx, s.purgeSQL, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, func(purge.Cursor) { keys = append(keys, key) })
 		return keys, err
 	}
 	// Without the index of migration 2, the planner must be free to choose the BRIN index or a scan.
 	if err := s.execIfDefined(ctx, "before_purge"); err != nil {
 		return nil, err
 	}
-	err = s.each(ctx, "purge", []any{c.Age.Microseconds(), c.Limit}, func(scan func(...any) error) error {
+	err = s.runner().Each(ctx, "purge", []any{c.Age.Microseconds(), c.Limit}, func(scan func(...any) error) error {
 		err := scan(&key.Consumer, &key.MessageID)
 		keys = append(keys, key)
 		return err
 	})
 	if err == nil {
-		_, err = s.planner.UseIndexes(ctx)
+		_, err = s.db.UseIndexes(ctx)
 	}
 	return keys, err
 }
@@ -201,16 +200,16 @@ func (s *Store) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inb
 // deleteRelated deletes the other rows of the listed messages, whose inbox rows are deleted.
 func (s *Store) deleteRelated(ctx context.Context, list string) (err error) {
 	if s.purgeSQL.Has("delete_related") {
-		err = s.purgeSQL.Row(ctx, "delete_related", []any{list})
+		_, err = s.purgeSQL.Row(ctx, "delete_related", []any{list})
 	} else {
-		_, err = s.exec(ctx, "purge_rest", list)
+		_, err = s.runner().Exec(ctx, "purge_rest", list)
 	}
 	switch {
 	case err != nil:
 	case s.purgeSQL.Has("delete_retries"):
-		err = s.purgeSQL.Row(ctx, "delete_retries", []any{list})
+		_, err = s.purgeSQL.Row(ctx, "delete_retries", []any{list})
 	case s.has("purge_waiting"):
-		_, err = s.exec(ctx, "purge_waiting", list, rowformat.RetrySuffix)
+		_, err = s.runner().Exec(ctx, "purge_waiting", list, rowformat.RetrySuffix)
 	}
 	if err != nil {
 		return err
@@ -244,11 +243,11 @@ func (s *Store) purgeStored(ctx context.Context, c *purge.Chunk) (n int64, err e
 			seqs[statement] = append(seqs[statement], row.Seq)
 		}
 		if resumes {
-			_, err = s.purgeSQL.Scan(ctx, c, "lock_stored", []any{c.From.Seq}, []any{&marked}, add)
+			_, err = c.Scan(ctx, s.purgeSQL, "lock_stored", []any{c.From.Seq}, []any{&marked}, add)
 		} else {
-			err = tx.Each(ctx, "expired", []any{c.Age.Microseconds(), c.Limit}, func(rows uow.Rows) error {
+			err = tx.Each(ctx, "expired", []any{c.Age.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
 				var row purge.Cursor
-				err := rows.Scan(&row.Seq, &marked)
+				err := scan(&row.Seq, &marked)
 				add(row)
 				return err
 			})
@@ -358,14 +357,14 @@ func (s *Store) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
 		}
 		return nil
 	}
-	indexed, err := s.planner.Indexed(ctx)
+	indexed, err := s.db.Indexed(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if indexed && s.purgeSQL.Has("copies") {
-		if err := s.purgeSQL.Each(ctx, "copies", nil, read); !s.planner.Dropped(err) {
+		if err := s.purgeSQL.Each(ctx, "copies", nil, read); !s.db.Dropped(err) {
 			return keys, err
 		}
 	}
-	return keys, s.each(ctx, "list_copies", nil, read)
+	return keys, s.runner().Each(ctx, "list_copies", nil, read)
 }

@@ -29,11 +29,11 @@ func (s *Store) NameConsumer(ctx context.Context, consumer, former string) (kept
 	if former != "" {
 		s.renames.Store(consumer, former)
 	}
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.runner().Own(ctx, func(ctx context.Context) error {
 		if err := s.markRename(ctx, consumer, former); err != nil || former == "" {
 			return err
 		}
-		_, err := s.row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &kept)
+		_, err := s.runner().Row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &kept)
 		return err
 	})
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *Store) markRename(ctx context.Context, consumer, former string) error {
 	if state, err := s.inboxState(ctx, consumer, rowformat.RenameMarker); err != nil || state != "" {
 		return err
 	}
-	if _, err := s.exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil || former == "" {
+	if _, err := s.runner().Exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil || former == "" {
 		return err
 	}
 	if err := (sqlParts{s}).copyMark(ctx, former, consumer); err != nil {
@@ -75,12 +75,12 @@ func (s *Store) SeenFormerly(ctx context.Context, key inbox.Key, former string) 
 		return false, err
 	}
 	var one int
-	rows, err := s.work.Look(ctx, s.sql["find_former"], formerArgs(key, former)...)
+	rows, err := s.work.Look(ctx, s.db.Text("find_former"), formerArgs(key, former)...)
 	if err == nil {
 		seen, err = sqlrows.First(rows, &one)
 	}
 	if errors.Is(err, errors.ErrUnsupported) || s.work.Class(err) == dialect.Retryable || seen && key.Claim != nil {
-		err = s.read(ctx, func(ctx context.Context) error {
+		err = s.runner().Read(ctx, func(ctx context.Context) error {
 			state, _, err := s.findFormer(ctx, key, former)
 			// key.Claim is set when the inbox delivers a message that Accept stored. The caller
 			// would complete that message if seen is true, so require that it was processed under
@@ -103,7 +103,7 @@ func formerArgs(key inbox.Key, former string) []any {
 // before the rename.
 func (s *Store) findFormer(ctx context.Context, key inbox.Key, former string) (state, id string, err error) {
 	var one int
-	if found, err := s.row(ctx, "find_former", formerArgs(key, former), &one); err != nil || !found {
+	if found, err := s.runner().Row(ctx, "find_former", formerArgs(key, former), &one); err != nil || !found {
 		return "", "", err
 	}
 	key.Consumer = former

@@ -373,8 +373,8 @@ func (s *Store) startOnce(ctx context.Context, held *claim) (current bool, err e
 	default: // only Erase ends such a lease early, and it marks the message as processed
 		return s.Abandon(ctx, held.key)
 	}
-	err = s.own(ctx, func(ctx context.Context) (err error) {
-		current, err = s.row(ctx, "start", []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}, new(int64))
+	err = s.runner().Own(ctx, func(ctx context.Context) (err error) {
+		current, err = s.runner().Row(ctx, "start", []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}, new(int64))
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -210,10 +211,10 @@ func (q *expiryBackoff) delay(n int) time.Duration {
 
 func readExpiries(ctx context.Context, tx optional.Tx, seqs ...int64) (map[int64]int, error) {
 	counts := map[int64]int{}
-	return counts, tx.Each(ctx, "read", []any{seqList(seqs...)}, func(rows uow.Rows) error {
+	return counts, tx.Each(ctx, "read", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var n int
-		err := rows.Scan(&seq, &n)
+		err := scan(&seq, &n)
 		counts[seq] = n
 		return err
 	})

@@ -285,7 +285,7 @@ func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs 
 		seqs[seq] = true
 		return err
 	}
-	err = s.planner.WhileSmall(ctx, s.sql["before_"+statement], func() error { return s.each(ctx, statement, args, read) })
+	err = s.db.WhileSmall(ctx, "before_"+statement, func() error { return s.runner().Each(ctx, statement, args, read) })
 	if err == nil && len(seqs) > 0 {
 		err = errors.Join(s.keepTables(ctx, row.path), s.execIfDefined(ctx, "fence_ledger", args...))
 	}
@@ -343,7 +343,7 @@ func (s *Store) execIfDefined(ctx context.Context, name string, args ...any) err
 	if !s.has(name) {
 		return nil
 	}
-	return s.each(ctx, name, args, func(func(...any) error) error { return nil })
+	return s.runner().Each(ctx, name, args, func(func(...any) error) error { return nil })
 }
 
 // completeOwn runs complete in a separate transaction. It ignores the cancellation of ctx, because
@@ -351,7 +351,7 @@ func (s *Store) execIfDefined(ctx context.Context, name string, args ...any) err
 func (s *Store) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
-	err = s.ownPlain(ctx, func(ctx context.Context) error {
+	err = s.runner().OwnPlain(ctx, func(ctx context.Context) error {
 		seqs, err = s.complete(ctx, leases)
 		return err
 	})
@@ -366,14 +366,14 @@ const settleTimeout = 10 * time.Second
 // row either.
 func (s *Store) completeUnhandled(ctx context.Context, held *claim) error {
 	held.begin()
-	err := s.own(ctx, func(ctx context.Context) error {
+	err := s.runner().Own(ctx, func(ctx context.Context) error {
 		if current, err := s.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
 			return cmp.Or(err, inbox.ErrInFlight)
 		}
-		if _, err := s.exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
+		if _, err := s.runner().Exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
 			return err
 		}
-		_, err := s.exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
+		_, err := s.runner().Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
 		return err
 	})
 	held.end(err == nil)

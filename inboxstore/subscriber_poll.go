@@ -211,12 +211,12 @@ func (s *Store) dueQueues(ctx context.Context, queues []*polledQueue) (due []*po
 	if err != nil {
 		return nil, err
 	}
-	err = s.ownPlain(ctx, func(ctx context.Context) error {
+	err = s.runner().OwnPlain(ctx, func(ctx context.Context) error {
 		due = nil
 		if err := s.execIfDefined(ctx, "before_poll"); err != nil {
 			return err
 		}
-		return s.each(ctx, "poll", []any{string(list)}, func(scan func(...any) error) error {
+		return s.runner().Each(ctx, "poll", []any{string(list)}, func(scan func(...any) error) error {
 			var position int
 			if err := scan(&position); err != nil {
 				return err

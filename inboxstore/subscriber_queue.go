@@ -222,7 +222,7 @@ func (s inPlace) buryRejected(ctx context.Context, rejection outboxstore.Rejecti
 		} else if err != nil {
 			return err
 		}
-		if _, err = s.exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err == nil {
+		if _, err = s.runner().Exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err == nil {
 			err = s.recordDeath(ctx, r, text)
 		}
 		return err
@@ -330,8 +330,8 @@ func (q sqlRetries) Complete(ctx context.Context, leases []outboxstore.Lease, _ 
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
-	err = q.store.own(ctx, func(ctx context.Context) error {
-		_, err := q.store.exec(ctx, "retried", list)
+	err = q.store.runner().Own(ctx, func(ctx context.Context) error {
+		_, err := q.store.runner().Exec(ctx, "retried", list)
 		return err
 	})
 	if err != nil {

@@ -124,8 +124,8 @@ func keyedRetries(ctx context.Context, store acceptor, consumer string) (found, 
 		found = stats.Pending+stats.Leased > 0
 		return found, found, err
 	}
-	err = s.read(ctx, func(ctx context.Context) (err error) {
-		found, err = s.row(ctx, "first_keyed", []any{queue}, &due)
+	err = s.runner().Read(ctx, func(ctx context.Context) (err error) {
+		found, err = s.runner().Row(ctx, "first_keyed", []any{queue}, &due)
 		return err
 	})
 	return found, due, err

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
@@ -116,9 +117,9 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.inbox, _ = unwrap.As[InboxStore](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
-	a.lanes, a.readCopy = delivery.LanesOf(store), identity.ReaderOf(store)
+	a.lanes, a.readCopy = storeapi.InboxOf(store).Lanes, storeapi.InboxOf(store).ReadCopy
 	if logIDReused.Rejected(cfg.Logger) {
-		a.keeper = &payloadKeeper{readCopy: a.readCopy, moveCopy: identity.MoverOf(store)}
+		a.keeper = &payloadKeeper{readCopy: a.readCopy, moveCopy: storeapi.InboxOf(store).MoveCopy}
 	}
 	return a
 }

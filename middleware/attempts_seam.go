@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rewriting"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 )
 
 // seam chooses the [identity.Strategy] of a delivery. It is the only link from this package to package rewriting.
@@ -25,7 +26,7 @@ type seam struct {
 type consumers = rewriting.Consumers
 
 func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
-	return &consumers{Functions: cfg.functions(), Parts: identity.PartStoreOf(store), ReadCopy: identity.ReaderOf(store)}
+	return &consumers{Functions: cfg.functions(), Parts: storeapi.InboxOf(store).Parts, ReadCopy: storeapi.InboxOf(store).ReadCopy}
 }
 
 // watch starts the watcher. Without middlewares, only a stored message can need it, because of its row.

@@ -48,7 +48,7 @@ func (s *Store) suffixedMetadata(ctx context.Context, seq int64, m Edit) (string
 		return "", nil
 	}
 	var r record
-	err := s.rows(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan scanFunc) error {
+	err := s.runner().Each(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan scanFunc) error {
 		var skip any
 		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -48,7 +49,7 @@ func checkFilterSupport(source Source) error {
 	if _, memory := source.(*Memory); !ok || memory || s.UnitOfWork().Validate() != nil {
 		return nil
 	}
-	if queries, err := s.UnitOfWork().Dialect().Load("outbox.sql"); err == nil && !canFilter(queries) {
+	if db := sqlrun.New(s.UnitOfWork(), "outbox.sql"); db.Err() == nil && !canFilter(db) {
 		return errDialectCannotFilter
 	}
 	return nil

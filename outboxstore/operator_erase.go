@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -161,8 +162,8 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
 			return nil, err
 		}
-		rows, err := optional.Query(ctx, x.feature, "of_tenant", []any{after, end, x.Tenant}, func(rows uow.Rows) (r erasable, err error) {
-			err = rows.Scan(&r.seq, &r.id)
+		rows, err := optional.Query(ctx, x.feature, "of_tenant", []any{after, end, x.Tenant}, func(scan sqlrun.Scan) (r erasable, err error) {
+			err = scan(&r.seq, &r.id)
 			return r, err
 		})
 		if err != nil {
@@ -218,9 +219,9 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 		return nil, nil, err
 	}
 	present := map[int64]bool{}
-	err = tx.Each(ctx, "read", []any{list}, func(rows uow.Rows) error {
+	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasable
-		if err := rows.Scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &r.erased); err != nil {
+		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &r.erased); err != nil {
 			return err
 		}
 		if present[r.seq] = true; r.selectedBy(x.Erasure) {
@@ -270,7 +271,7 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 
 // scan runs a query that returns at most one row. It leaves dest unchanged if there is none.
 func (x *eraser) scan(ctx context.Context, statement string, args []any, dest ...any) error {
-	_, err := optional.Query(ctx, x.feature, statement, args, func(rows uow.Rows) (struct{}, error) { return struct{}{}, rows.Scan(dest...) })
+	_, err := optional.Query(ctx, x.feature, statement, args, func(scan sqlrun.Scan) (struct{}, error) { return struct{}{}, scan(dest...) })
 	return err
 }
 
@@ -333,18 +334,15 @@ func (x *eraser) attemptsBetween(ctx context.Context, topic, first, last string)
 	return err
 }
 
-func init() {
-	erasure.ReadSources = func(ctx context.Context, out erasure.Store, e inbox.Erasure, sources erasure.Sources) error {
-		s := out.(*Store)
-		if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
-			return err
-		}
-		err := (&eraser{store: s, feature: s.optional.erase, Erasure: e}).readSources(ctx, sources)
-		if err != nil {
-			return fmt.Errorf("outboxstore: erase: %w", err)
-		}
-		return nil
+func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasure.Sources) error {
+	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
+		return err
 	}
+	err := (&eraser{store: s, feature: s.optional.erase, Erasure: e}).readSources(ctx, sources)
+	if err != nil {
+		return fmt.Errorf("outboxstore: erase: %w", err)
+	}
+	return nil
 }
 
 // readSources reads the tenant's selected messages, so that the inbox can recognize their copies.
@@ -375,10 +373,10 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		return err
 	}
 	intact := map[int64]erasable{}
-	err = tx.Each(ctx, "read", []any{list}, func(rows uow.Rows) error {
+	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasable
 		var erased bool // selectedBy would skip an erased row
-		if err := rows.Scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased); err != nil || !r.selectedBy(x.Erasure) {
+		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased); err != nil || !r.selectedBy(x.Erasure) {
 			return err
 		}
 		if sources[r.id] == nil {
@@ -397,10 +395,10 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 	if err != nil || !tx.Has("payloads") { // without payloads, the copies are reported as unverified
 		return err
 	}
-	return tx.Each(ctx, "payloads", []any{list}, func(rows uow.Rows) error {
+	return tx.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var payload []byte
-		err := rows.Scan(&seq, &payload)
+		err := scan(&seq, &payload)
 		if r, ok := intact[seq]; ok && err == nil {
 			sources[r.id].Add(r.topic, payload)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -28,7 +29,7 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
 	}
-	ctx = s.planner.Detach(ctx)
+	ctx = s.db.Detach(ctx)
 	if found, err = s.findRows(ctx, l); err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ func markFinding(f *inbox.Finding, m mark) {
 
 // findRows is like Find, but does not read the marks, and uses a transaction in ctx.
 func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
-	if s.sql["find_staged"] == "" {
+	if !s.db.Has("find_staged") {
 		return nil, fmt.Errorf("outboxstore: Find requires the file find.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	statement, args := "find_staged", []any{l.MessageID}
@@ -61,16 +62,16 @@ func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, 
 	}
 	find := func(ctx context.Context) error {
 		found = nil
-		return s.rows(ctx, statement, args, func(scan scanFunc) error {
+		return s.runner().Each(ctx, statement, args, func(scan scanFunc) error {
 			f, err := scanFinding(scan)
 			found = append(found, f)
 			return err
 		})
 	}
-	if s.planner.Sharing(ctx) {
+	if s.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {
-		err = s.work.Do(ctx, s.planner.Borrowed(find), uow.ReadOnly(), uow.Retry(ownRetries))
+		err = s.work.Do(ctx, s.db.Borrowed(find), uow.ReadOnly(), uow.Retry(sqlrun.Retries))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
@@ -140,7 +141,7 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return found, err
 	}
-	if s.sql["refused"] == "" {
+	if !s.db.Has("refused") {
 		return found, fmt.Errorf("outboxstore: FailureGroups requires the file failures.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
@@ -149,10 +150,10 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 		rows = FailuresSearched
 	}
 	attempted := false // an unfinished row has been attempted
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.runner().Own(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
 		var groups fingerprint.Groups
-		err := s.rows(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan scanFunc) error {
+		err := s.runner().Each(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan scanFunc) error {
 			var f fingerprint.Failure
 			var text *string
 			var since storage.Time

@@ -127,9 +127,9 @@ func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, 
 		return nil, err
 	}
 	args := f.listArgs(payload)
-	err = s.own(ctx, func(ctx context.Context) error {
+	err = s.runner().Own(ctx, func(ctx context.Context) error {
 		found = nil
-		return s.rows(ctx, "list", args, func(scan scanFunc) error {
+		return s.runner().Each(ctx, "list", args, func(scan scanFunc) error {
 			var r record
 			var row Row
 			var state string

@@ -59,7 +59,7 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 
 // validatePauses also fails if the dialect cannot exclude topics from a claim.
 func (s *Store) validatePauses() error {
-	if err := s.validateOutbox(); err != nil || canFilter(s.sql) {
+	if err := s.validateOutbox(); err != nil || canFilter(s.db) {
 		return err
 	}
 	return fmt.Errorf("outboxstore: pausing topics requires the statements claim_topics, claimable_keys and clock, "+

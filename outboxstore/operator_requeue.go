@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -63,7 +64,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	if s.sql["hasten"] == "" {
+	if !s.db.Has("hasten") {
 		return Changed{}, fmt.Errorf("outboxstore: RetryNow requires the file hasten.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	changed, err := s.operate(ctx, "hasten", seqs)
@@ -90,13 +91,13 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	if err := errors.Join(m.Validate(), s.limits.checkEdit(m)); err != nil {
 		return Changed{}, err
 	}
-	if s.sql["edit_staged"] == "" {
+	if !s.db.Has("edit_staged") {
 		return Changed{}, fmt.Errorf("outboxstore: Edit requires the file edit.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
 	}
 	err := storage.RetryEscaped(func(text func(string) string) error {
-		return s.own(ctx, func(ctx context.Context) error {
+		return s.runner().Own(ctx, func(ctx context.Context) error {
 			changed.Changed = 0
-			if dead, err := s.exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
+			if dead, err := s.runner().Exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
 				return err
 			}
 			suffixed, err := s.suffixedMetadata(ctx, seq, m)
@@ -104,15 +105,15 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 				return err
 			}
 			err = storage.EditStatements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
-				return s.exec(ctx, statement, args...)
+				return s.runner().Exec(ctx, statement, args...)
 			}}.Apply(seq, m, text)
 			if err == nil && suffixed != "" {
-				_, err = s.exec(ctx, "edit_staged", seq, nil, text(suffixed))
+				_, err = s.runner().Exec(ctx, "edit_staged", seq, nil, text(suffixed))
 			}
 			if err != nil {
 				return err
 			}
-			return s.rows(ctx, "requeue", []any{fmt.Sprintf("[%d]", seq)}, func(scan scanFunc) error {
+			return s.runner().Each(ctx, "requeue", []any{fmt.Sprintf("[%d]", seq)}, func(scan scanFunc) error {
 				changed.Changed++
 				var fresh int64
 				return scan(&fresh)
@@ -177,9 +178,9 @@ func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published
 	if err != nil {
 		return nil, err
 	}
-	err = tx.Each(ctx, "lock_published", []any{list}, func(rows uow.Rows) error {
+	err = tx.Each(ctx, "lock_published", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
-		err := rows.Scan(&seq)
+		err := scan(&seq)
 		published = append(published, seq)
 		return err
 	})
@@ -187,10 +188,10 @@ func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published
 		return nil, err
 	}
 	marked := map[int64]bool{}
-	err = tx.Each(ctx, "marks", []any{list}, func(rows uow.Rows) error {
+	err = tx.Each(ctx, "marks", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var m mark
-		err := rows.Scan(&seq, &m.canceled, &m.erased)
+		err := scan(&seq, &m.canceled, &m.erased)
 		marked[seq] = m.canceled || m.erased
 		return err
 	})
@@ -210,9 +211,9 @@ func (s *Store) operate(ctx context.Context, statement string, seqs []int64) (Ch
 			return total, err
 		}
 		changed := 0
-		err = s.own(ctx, func(ctx context.Context) error {
+		err = s.runner().Own(ctx, func(ctx context.Context) error {
 			changed = 0
-			return s.rows(ctx, statement, []any{list}, func(scan scanFunc) error {
+			return s.runner().Each(ctx, statement, []any{list}, func(scan scanFunc) error {
 				changed++
 				var seq int64
 				return scan(&seq)

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -198,7 +199,7 @@ func (p publisher) commit(topic string, all []Envelope) error {
 	}
 	return p.store.UnitOfWork().Do(groupContext(all[0]), func(ctx context.Context) error {
 		return stage(ctx, p.store, all)
-	}, uow.Retry(ownRetries))
+	}, uow.Retry(sqlrun.Retries))
 }
 
 // mayHaveLostContext reports whether the message's context derives neither from uow.Detach of a

@@ -58,7 +58,7 @@ func noteAmendment(a amendment) {
 func (s *Store) outputOf(ctx context.Context) *sharedOutput {
 	c, ok := ctx.(*output.Context)
 	if !ok || c.Shared.Outbox != any(s) || s.Validate() != nil || s.queue != nil ||
-		s.sql["last_number"] == "" || s.sql["reserve"] == "" || s.sql["unmodified"] == "" {
+		!s.db.Has("last_number") || !s.db.Has("reserve") || !s.db.Has("unmodified") {
 		return nil
 	}
 	tx := c.Shared.Transaction
@@ -101,7 +101,7 @@ func (s *Store) unmodified(ctx context.Context, schema string) (bool, error) {
 		return check.unmodified, nil
 	}
 	check := tableCheck{until: time.Now().Add(tableCheckValid)}
-	if err := s.rows(ctx, "unmodified", nil, func(scan scanFunc) error { return scan(&check.unmodified) }); err != nil {
+	if err := s.runner().Each(ctx, "unmodified", nil, func(scan scanFunc) error { return scan(&check.unmodified) }); err != nil {
 		return false, err
 	}
 	s.tableChecks.Store(schema, check)
@@ -135,7 +135,7 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	}
 	var err error
 	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" }) {
-		err = o.store.rows(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
+		err = o.store.runner().Each(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
 	}
 	for _, e := range envelopes {
 		o.bytes += len(e.Message.Payload)
@@ -177,7 +177,7 @@ func (o *sharedOutput) Flush() error {
 	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
 	if marker != 0 {
 		var last int64
-		if err := o.store.rows(o.tx, "last_number", nil, func(scan scanFunc) error { return scan(&last) }); err != nil {
+		if err := o.store.runner().Each(o.tx, "last_number", nil, func(scan scanFunc) error { return scan(&last) }); err != nil {
 			return fmt.Errorf("outboxstore: append: %w", err)
 		}
 		if last != marker {

@@ -4,19 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -33,8 +32,7 @@ import (
 // Release, Renew and Reject.
 type Store struct {
 	work    *uow.UnitOfWork
-	sql     dialect.Queries
-	planner *queryplan.Planner
+	db      *sqlrun.Runner
 	limits  limits
 	fault   error
 	wake    wake
@@ -42,18 +40,21 @@ type Store struct {
 	queue   *string // the name of the inbox queue within its table; nil for the outbox
 
 	optional optionalFeatures
-	purgeSQL *purge.SQL // nil in an inbox queue
+	purgeSQL *sqlrun.Runner // nil in an inbox queue
 	purges   purge.Series
-	lagProbe
+	handle
 
 	tableChecks sync.Map // schema name to tableCheck
 }
+
+type handle = storeapi.OutboxHandle
 
 // New returns an outbox in the database of work. It does not connect to the database. Invalid
 // arguments are reported by [Store.Validate], by router.New and on first use.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s := &Store{work: work, limits: defaultLimits, wake: newWake(), optional: newOptionalFeatures(work)}
-	s.purgeSQL, s.lagProbe = purge.NewSQL(work), s.purgeLag
+	s.purgeSQL = sqlrun.New(work, purge.File)
+	s.handle = storeapi.Outbox{PurgeLag: s.purgeLag, Erase: &erasure.Outbox{Store: s, ReadSources: s.readSources}}.Handle()
 	return s.load(opts, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
 }
 
@@ -62,18 +63,15 @@ func (s *Store) load(opts []Option, files ...string) *Store {
 	for _, opt := range opts {
 		opt(&s.limits)
 	}
+	s.db = sqlrun.New(s.work, files...)
 	if s.fault = s.work.Validate(); s.fault != nil {
 		return s
 	}
-	s.fault, s.sql, s.planner = s.limits.validate(), dialect.Queries{}, queryplan.New(s.work)
-	for _, file := range files {
-		queries, err := s.work.Dialect().Load(file)
-		if err != nil && s.queue == nil && s.work.Dialect().Name == "memory" {
-			err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
-		}
-		maps.Copy(s.sql, queries)
-		s.fault = errors.Join(s.fault, err)
+	err := s.db.Err()
+	if err != nil && s.queue == nil && s.work.Dialect().Name == "memory" {
+		err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
 	}
+	s.fault = errors.Join(s.limits.validate(), err)
 	return s
 }
 
@@ -113,7 +111,7 @@ func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	if err := s.work.CheckSchema(ctx, s.sql["version"], s.sql["probe"]); err != nil {
+	if err := s.work.CheckSchema(ctx, s.db.Text("version"), s.db.Text("probe")); err != nil {
 		return fmt.Errorf("outboxstore: %w", err)
 	}
 	return nil
@@ -121,45 +119,7 @@ func (s *Store) Check(ctx context.Context) error {
 
 type scanFunc = sqlrows.Scan
 
-// rows runs the named statement in the transaction of ctx and passes every row to the callback
-// each; see [sqlrows.Each].
-func (s *Store) rows(ctx context.Context, name string, args []any, each func(scanFunc) error) error {
-	if err := s.Validate(); err != nil {
-		return err
-	}
-	conn, err := s.work.StoreConn(ctx)
-	if err != nil {
-		return err
-	}
-	rows, err := queryplan.Run(ctx, s.planner, s.sql, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
-	if err != nil {
-		return err
-	}
-	return sqlrows.Each(rows, each)
-}
-
-// own runs fn in a new, short transaction, ignoring any transaction in ctx. Table scans are disabled
-// in it; see package queryplan.
-func (s *Store) own(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
-	if err := s.Validate(); err != nil {
-		return err
-	}
-	return s.ownPlain(ctx, s.planner.Own(fn), opts...)
-}
-
-// ownPlain is like own, but saves the round trip for the planner settings. The statements of fn must
-// not depend on them.
-func (s *Store) ownPlain(ctx context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
-	if err := s.Validate(); err != nil {
-		return err
-	}
-	return s.work.Do(txmark.Separate(ctx), fn, append(opts, uow.Retry(ownRetries))...)
-}
-
 const (
-	// ownRetries is the maximum number of retries of a transaction started by [Store.own], after a
-	// deadlock, a serialization failure or a busy database.
-	ownRetries = 5
 	// settleTimeout is the timeout for a write that ignores the cancellation of the caller's
 	// context.
 	settleTimeout = 10 * time.Second
@@ -175,7 +135,7 @@ func (s *Store) settle(ctx, abort context.Context, fn func(ctx context.Context) 
 	if abort != nil {
 		defer context.AfterFunc(abort, cancel)()
 	}
-	err := s.own(ctx, fn, opts...)
+	err := s.runner().Own(ctx, fn, opts...)
 	if err != nil && abort != nil && abort.Err() != nil {
 		return errShutdownTimeout // callers would mistake context.Canceled for a clean shutdown
 	}
@@ -183,15 +143,6 @@ func (s *Store) settle(ctx, abort context.Context, fn func(ctx context.Context) 
 }
 
 var errShutdownTimeout = errors.New("the database did not respond before the forwarder's shutdown deadline")
-
-// exec runs the named statement in the transaction of ctx and returns the number of affected rows.
-func (s *Store) exec(ctx context.Context, name string, args ...any) (int64, error) {
-	conn, err := s.work.StoreConn(ctx)
-	if err != nil {
-		return 0, err
-	}
-	return conn.Exec(ctx, s.sql[name], args...)
-}
 
 // optionalFeatures holds the features that need the tables of migration 3, 7 or 8. Its fields are nil in
 // an inbox queue.
@@ -231,4 +182,12 @@ func (s *Store) validateOutbox() error {
 		return err
 	}
 	return fmt.Errorf("outboxstore: %w for an inbox queue; call the method of the inbox store", errors.ErrUnsupported)
+}
+
+// runner returns the store's runner. For an invalid store, it returns a runner whose statements fail.
+func (s *Store) runner() *sqlrun.Runner {
+	if err := s.Validate(); err != nil {
+		return sqlrun.Failed(err)
+	}
+	return s.db
 }

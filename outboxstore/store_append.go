@@ -132,7 +132,7 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 // If it returns a nil error, the rows are committed. It retries after a serialization failure or a
 // deadlock.
 func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
-	err = s.ownPlain(ctx, func(ctx context.Context) error {
+	err = s.runner().OwnPlain(ctx, func(ctx context.Context) error {
 		results, err = s.Append(ctx, envelopes...)
 		return err
 	})
@@ -220,7 +220,7 @@ func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []i
 	if err != nil {
 		return nil, err
 	}
-	_, concurrent := s.sql["reserve"]
+	concurrent := s.db.Has("reserve")
 	if concurrent {
 		slices.SortFunc(rows, func(x, y wireRow) int { return compare(b.identities(slots[x.N]), b.identities(slots[y.N])) })
 	}
@@ -282,7 +282,7 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 // number reserves sequence numbers and assigns them to rows in the caller's order.
 func (s *Store) number(ctx context.Context, rows []wireRow) error {
 	var numbers []int64
-	err := s.rows(ctx, "reserve", []any{len(rows)}, func(scan scanFunc) error {
+	err := s.runner().Each(ctx, "reserve", []any{len(rows)}, func(scan scanFunc) error {
 		var seq int64
 		err := scan(&seq)
 		numbers = append(numbers, seq)
@@ -310,8 +310,8 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 	// A message that is added to the durable inbox also needs a deduplication record in
 	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
 	// statement inserts those records first.
-	if _, needed := s.sql["ledger"]; needed {
-		if err := s.rows(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
+	if needed := s.db.Has("ledger"); needed {
+		if err := s.runner().Each(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
 			return err
 		}
 	}
@@ -319,7 +319,7 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 		// The payloads come last, because a further argument could make the driver copy its buffer.
 		args = append(args, payloads)
 	}
-	return s.rows(ctx, statement, args, func(scan scanFunc) error {
+	return s.runner().Each(ctx, statement, args, func(scan scanFunc) error {
 		var fresh, restored *string
 		if err := scan(&fresh, &restored); err != nil || fresh == nil {
 			return err
@@ -337,13 +337,13 @@ func (s *Store) insertStatement(rows []wireRow) (statement string, args []any, p
 	bound, r := lockTimeout(s.limits.lockWait), &rows[0]
 	single := len(rows) == 1 && r.Seq == nil
 	switch {
-	case single && s.sql["append_one"] != "":
+	case single && s.db.Has("append_one"):
 		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload), r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil, nil
-	case single && s.sql["append_one_binary"] != "":
+	case single && s.db.Has("append_one_binary"):
 		args = make([]any, 0, 13) // with room for the queue name and the payload
 		args = append(args, bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Metadata, r.Type, r.Source, r.Occurred, r.Due)
 		return "append_one_binary", s.scoped(args...), joinPayloads(rows), nil
-	case s.sql["append"] == "":
+	case !s.db.Has("append"):
 		payloads = joinPayloads(rows)
 		list, err := encodeList(rows)
 		return "append_binary", s.scoped(bound, list), payloads, err
@@ -396,12 +396,12 @@ func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int,
 		if err != nil {
 			return nil, err
 		}
-		if _, needed := s.sql["before_find"]; needed {
-			if err := s.rows(ctx, "before_find", s.scoped(list), func(scanFunc) error { return nil }); err != nil {
+		if needed := s.db.Has("before_find"); needed {
+			if err := s.runner().Each(ctx, "before_find", s.scoped(list), func(scanFunc) error { return nil }); err != nil {
 				return nil, err
 			}
 		}
-		err = s.rows(ctx, "find", s.scoped(list), func(scan scanFunc) error {
+		err = s.runner().Each(ctx, "find", s.scoped(list), func(scan scanFunc) error {
 			var i int
 			var r record
 			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
@@ -442,7 +442,7 @@ func (b *batch) repeat() {
 func (s *Store) explainNumber(err error) error {
 	const uniqueViolation = "23505"
 	var server interface{ SQLState() string }
-	_, numbered := s.sql["behind"]
+	numbered := s.db.Has("behind")
 	// Check the constraint name too, because the violation could come from another table that a
 	// trigger writes to.
 	if numbered && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
@@ -455,11 +455,11 @@ func (s *Store) explainNumber(err error) error {
 // explainConflicts returns the error for an append that repeatedly conflicted with rows that it could not
 // find. It checks whether the cause is a sequence that issues numbers already in use.
 func (s *Store) explainConflicts(ctx context.Context) error {
-	if _, numbered := s.sql["behind"]; !numbered {
+	if numbered := s.db.Has("behind"); !numbered {
 		return errVanishing
 	}
 	var behind *bool
-	if err := s.rows(ctx, "behind", nil, func(scan scanFunc) error { return scan(&behind) }); err != nil {
+	if err := s.runner().Each(ctx, "behind", nil, func(scan scanFunc) error { return scan(&behind) }); err != nil {
 		return fmt.Errorf("%w: %w", errVanishing, err)
 	}
 	if behind != nil && *behind {

@@ -308,7 +308,7 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 	pos := c.pos
 	pos.KeysFrom = cursor.NoKeyMark
 	claimed, more, _, err := c.lease(ctx, "claim_due_keys", pos)
-	if c.store.planner.Dropped(err) {
+	if c.store.db.Dropped(err) {
 		more = "+"
 	} else if err != nil {
 		return false, err
@@ -322,23 +322,23 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 func (c *claim) lease(ctx context.Context, statement string, pos cursor.Position) (claimed []Claimed, stopped string, oldest int64, err error) {
 	s, receipt := c.store, rand.Text()
 	var last sql.NullInt64
-	err = s.ownPlain(ctx, func(ctx context.Context) (err error) {
+	err = s.runner().OwnPlain(ctx, func(ctx context.Context) (err error) {
 		claimed, stopped = nil, ""
 		var row claimedRow
 		dest := row.dest()
-		if s.queue != nil && strings.Contains(s.sql[statement], "AS lease_expired") { // custom dialects can lack the column
+		if s.queue != nil && strings.Contains(s.db.Text(statement), "AS lease_expired") { // custom dialects can lack the column
 			dest = append(dest, &row.expired)
 		}
 		if s.claimStatement() == "claim_marked" {
 			dest = append(dest, &last)
 		}
-		if _, needed := s.sql["before_claim"]; needed {
-			if err := s.rows(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
+		if needed := s.db.Has("before_claim"); needed {
+			if err := s.runner().Each(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
 				return err
 			}
 		}
-		if s.sql["claim_due_keys"] != "" {
-			if c.byDueTime, err = s.planner.Indexed(ctx); err != nil {
+		if s.db.Has("claim_due_keys") {
+			if c.byDueTime, err = s.db.Indexed(ctx); err != nil {
 				return err
 			}
 		}
@@ -346,7 +346,7 @@ func (c *claim) lease(ctx context.Context, statement string, pos cursor.Position
 			stopped = "+"
 			return nil
 		}
-		return s.rows(ctx, statement, c.args(pos, receipt), func(scan scanFunc) error {
+		return s.runner().Each(ctx, statement, c.args(pos, receipt), func(scan scanFunc) error {
 			if err := scan(dest...); err != nil {
 				return err
 			}
@@ -378,7 +378,7 @@ func (c *claim) lease(ctx context.Context, statement string, pos cursor.Position
 // claimStatement returns the name of the dialect's claim statement.
 func (s *Store) claimStatement() string {
 	for _, name := range []string{"claim_marked", "claim_bounded"} {
-		if s.sql[name] != "" {
+		if s.db.Has(name) {
 			return name
 		}
 	}
@@ -387,7 +387,7 @@ func (s *Store) claimStatement() string {
 
 // claimsKeyless reports whether the dialect can run claim_keyless, which takes the arguments of claim_marked.
 func (s *Store) claimsKeyless() bool {
-	return s.sql["claim_keyless"] != "" && s.claimStatement() == "claim_marked"
+	return s.db.Has("claim_keyless") && s.claimStatement() == "claim_marked"
 }
 
 // args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.

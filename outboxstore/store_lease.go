@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -90,7 +91,7 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 	list := plain(leases)
 	// Older custom dialects lack the "_claims" statements, which take rows grouped by lease token.
 	// Fall back to the statement that takes one lease token per row.
-	if s.sql[statement+"_claims"] == "" {
+	if !s.db.Has(statement + "_claims") {
 		return s.change(ctx, opts, "complete", statement, list, list)
 	}
 	return s.change(ctx, opts, "complete", statement+"_claims", list, byClaim(leases))
@@ -178,7 +179,7 @@ func (s *Store) change(ctx context.Context, opts storage.Options, op, statement 
 		changed = make([]int64, 0, len(list))
 		var seq int64
 		dest := []any{&seq}
-		err := s.rows(ctx, statement, append([]any{text}, more...), func(scan scanFunc) error {
+		err := s.runner().Each(ctx, statement, append([]any{text}, more...), func(scan scanFunc) error {
 			err := scan(dest...)
 			changed = append(changed, seq)
 			return err
@@ -275,9 +276,9 @@ func (s *Store) readUnclassified(ctx context.Context, claimed []Claimed) {
 	defer cancel()
 	list, _ := encodeList(failed) // cannot fail for integers
 	counts := map[int64]int{}
-	_, err := optional.Query(ctx, s.optional.unclassified, "read", []any{list}, func(rows uow.Rows) (seq int64, err error) {
+	_, err := optional.Query(ctx, s.optional.unclassified, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var n int
-		err = rows.Scan(&seq, &n)
+		err = scan(&seq, &n)
 		counts[seq] = n
 		return seq, err
 	})

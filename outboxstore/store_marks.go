@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -23,9 +24,9 @@ func (s *Store) marks(ctx context.Context, seqs []int64) (map[int64]mark, error)
 		return nil, err
 	}
 	marks := map[int64]mark{}
-	_, err = optional.Query(ctx, s.optional.cancel, "marks", []any{list}, func(rows uow.Rows) (seq int64, err error) {
+	_, err = optional.Query(ctx, s.optional.cancel, "marks", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var m mark
-		err = rows.Scan(&seq, &m.canceled, &m.erased)
+		err = scan(&seq, &m.canceled, &m.erased)
 		marks[seq] = m
 		return seq, err
 	})

@@ -90,26 +90,20 @@ func (s *Store) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 
 // purgeChunk deletes expired rows in the given state, in a separate transaction.
 func (s *Store) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
-	err = s.own(ctx, func(ctx context.Context) (err error) {
+	err = s.runner().Own(ctx, func(ctx context.Context) (err error) {
 		if s.purgeSQL != nil && s.purgeSQL.Has("delete_outbox") {
-			deleted, err = s.purgeSQL.Delete(ctx, c, "delete_outbox", c.From.Seq, state)
+			deleted, err = c.Delete(ctx, s.purgeSQL, "delete_outbox", c.From.Seq, state)
 			return err
 		}
-		conn, err := s.work.StoreConn(ctx)
-		if err != nil {
-			return err
-		}
-		deleted, err = conn.Exec(ctx, s.sql["purge"], state, c.Age.Microseconds(), c.Limit)
+		deleted, err = s.db.Exec(ctx, "purge", state, c.Age.Microseconds(), c.Limit)
 		return err
 	})
 	return deleted, err
 }
 
-type lagProbe = purge.Probe
-
 // purgeLag returns how far the oldest deletable row is past its retention.
 func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
-	err = s.own(ctx, func(ctx context.Context) (err error) {
+	err = s.runner().Own(ctx, func(ctx context.Context) (err error) {
 		lag, err = s.purges.Lag(ctx, s.purgeSQL, s.purgeKinds(PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}))
 		return err
 	}, uow.ReadOnly())
@@ -119,13 +113,9 @@ func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (lag time.Du
 // purgeNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL).
 // That table gains a row with each append, so it must be purged regardless of the retention policy.
 func (s *Store) purgeNumbers(ctx context.Context, chunk int) error {
-	for deleted := int64(chunk); s.sql["purge_numbers"] != "" && deleted >= int64(chunk); {
-		err := s.own(ctx, func(ctx context.Context) error {
-			conn, err := s.work.StoreConn(ctx)
-			if err != nil {
-				return err
-			}
-			deleted, err = conn.Exec(ctx, s.sql["purge_numbers"], chunk)
+	for deleted := int64(chunk); s.db.Has("purge_numbers") && deleted >= int64(chunk); {
+		err := s.runner().Own(ctx, func(ctx context.Context) (err error) {
+			deleted, err = s.db.Exec(ctx, "purge_numbers", chunk)
 			return err
 		})
 		if err != nil {

@@ -56,7 +56,7 @@ func (s *Store) Scope(name string) *Store {
 	if err := s.Validate(); err != nil {
 		return &Store{work: s.UnitOfWork(), fault: err, wake: newWake(), queue: &name}
 	}
-	scoped := &Store{work: s.work, sql: s.sql, planner: s.planner, limits: s.limits, wake: newWake(), queue: &name}
+	scoped := &Store{work: s.work, db: s.db, limits: s.limits, wake: newWake(), queue: &name}
 	if s.queue == nil {
 		scoped.fault = errNoQueues
 	}

@@ -32,8 +32,8 @@ type Stats struct {
 // in a separate, read-only transaction.
 func (s *Store) Stats(ctx context.Context) (Stats, error) {
 	var stats Stats
-	err := s.own(ctx, func(ctx context.Context) error {
-		return s.rows(ctx, "stats", s.scoped(StatsLimit), func(scan scanFunc) error {
+	err := s.runner().Own(ctx, func(ctx context.Context) error {
+		return s.runner().Each(ctx, "stats", s.scoped(StatsLimit), func(scan scanFunc) error {
 			var age *int64
 			if err := scan(&stats.Pending, &stats.Leased, &stats.Dead, &age); err != nil {
 				return err

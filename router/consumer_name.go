@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // naming returns the settings from which the name of a handler's consumer is derived.
@@ -81,8 +81,8 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
 	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, p.formerName},
-		func(rows uow.Rows) (found bool, err error) {
-			err = rows.Scan(&found)
+		func(scan sqlrun.Scan) (found bool, err error) {
+			err = scan(&found)
 			return found, err
 		})
 	if slices.Contains(found, true) {

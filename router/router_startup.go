@@ -23,7 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -132,7 +132,7 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 			logDatabaseUnsafe.Log(r.logger, fields)
 		}
 	}
-	if queryplan.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
+	if sqlrun.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
 		logIndexesMissing.Log(r.logger, nil)
 	}
 	return unsupported

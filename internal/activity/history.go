@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -34,7 +35,7 @@ const (
 type History struct {
 	box              optional.Box
 	attempts, counts *optional.Feature
-	purgeSQL         *purge.SQL
+	purgeSQL         *sqlrun.Runner
 	pace             *purge.Pace
 	failedAt         atomic.Pointer[time.Time]
 }
@@ -43,7 +44,7 @@ type History struct {
 func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
 	return &History{
 		box: box, attempts: optional.New(work, "attempts.sql"), counts: optional.New(work, countsFile),
-		purgeSQL: purge.NewSQL(work), pace: purge.NewPace(work),
+		purgeSQL: sqlrun.New(work, purge.File), pace: purge.NewPace(work),
 	}
 }
 
@@ -107,9 +108,9 @@ func (h *History) add(ctx context.Context, tx optional.Tx, statement string, arg
 		ID   string `json:"id"`
 	}
 	var full []message
-	err := tx.Each(ctx, statement, append(args, maxAttempts), func(rows uow.Rows) error {
+	err := tx.Each(ctx, statement, append(args, maxAttempts), func(scan sqlrun.Scan) error {
 		var m message
-		err := rows.Scan(&m.Name, &m.ID)
+		err := scan(&m.Name, &m.ID)
 		full = append(full, m)
 		return err
 	})
@@ -131,9 +132,9 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 			return nil, fmt.Errorf("the %s %s", arg[0], fault)
 		}
 	}
-	return optional.Query(ctx, h.attempts, "read", []any{string(h.box), name, messageID, maxAttempts}, func(rows uow.Rows) (a inbox.Attempt, err error) {
+	return optional.Query(ctx, h.attempts, "read", []any{string(h.box), name, messageID, maxAttempts}, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
 		var at storage.Time
-		err = rows.Scan(&a.Number, &at, &a.Error)
+		err = scan(&a.Number, &at, &a.Error)
 		a.At = at.UTC()
 		return a, err
 	})
@@ -164,7 +165,7 @@ func (h *History) purge(ctx context.Context, feature *optional.Feature, age time
 		var deleted int64
 		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			if h.purgeSQL.Has(statement) {
-				deleted, err = h.purgeSQL.Delete(ctx, c, statement, append([]any{string(h.box)}, args...)...)
+				deleted, err = c.Delete(ctx, h.purgeSQL, statement, append([]any{string(h.box)}, args...)...)
 			} else {
 				deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), limit)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -60,9 +61,9 @@ func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 	const page = 1000
 	for after := int64(0); ; {
 		var obsolete []int64
-		seqs, err := optional.Query(ctx, p.feature, "sweep", []any{after, page}, func(rows uow.Rows) (seq int64, err error) {
+		seqs, err := optional.Query(ctx, p.feature, "sweep", []any{after, page}, func(scan sqlrun.Scan) (seq int64, err error) {
 			var gone bool
-			if err = rows.Scan(&seq, &gone); gone {
+			if err = scan(&seq, &gone); gone {
 				obsolete = append(obsolete, seq)
 			}
 			return seq, err
@@ -98,9 +99,9 @@ func (p *PublishErrors) Purge(ctx context.Context, chunk int, last bool) error {
 func (p *PublishErrors) AddTo(ctx context.Context, found inbox.Failures, limit int, keep func(f fingerprint.Failure, now time.Time) bool) (inbox.Failures, error) {
 	var now storage.Time
 	var examined int
-	failures, err := optional.Peek(ctx, p.feature, "read", []any{limit}, func(rows uow.Rows) (f fingerprint.Failure, err error) {
+	failures, err := optional.Peek(ctx, p.feature, "read", []any{limit}, func(scan sqlrun.Scan) (f fingerprint.Failure, err error) {
 		var first, last storage.Time
-		err = rows.Scan(&f.Seq, &f.Topic, &f.MessageID, &f.Error, &first, &last, &now, &examined)
+		err = scan(&f.Seq, &f.Topic, &f.MessageID, &f.Error, &first, &last, &now, &examined)
 		f.First, f.Last = first.UTC(), last.UTC()
 		return f, err
 	})

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 const (
@@ -67,10 +67,10 @@ func (r *Routers) ReadWithReports(ctx context.Context) (all []Heartbeat, err err
 	return all, err
 }
 
-func scanReported(rows uow.Rows) (Heartbeat, error) {
+func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 	var forwards, standalone sql.NullBool
 	var timeouts sql.NullString
-	h, err := scanHeartbeat(rows, &forwards, &standalone, &timeouts)
+	h, err := scanHeartbeat(scan, &forwards, &standalone, &timeouts)
 	if err != nil || !timeouts.Valid {
 		return h, err
 	}
@@ -97,9 +97,9 @@ func (r *Routers) deleteOrphans(ctx context.Context) error {
 	return optional.IgnoreUnsupported(r.withReports(func() error {
 		return r.reports.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 			var ids []string
-			err := tx.Each(ctx, "lock_orphans", []any{2 * pruneChunk}, func(rows uow.Rows) error {
+			err := tx.Each(ctx, "lock_orphans", []any{2 * pruneChunk}, func(scan sqlrun.Scan) error {
 				ids = append(ids, "")
-				return rows.Scan(&ids[len(ids)-1])
+				return scan(&ids[len(ids)-1])
 			})
 			for i := 0; err == nil && i < len(ids); i++ {
 				_, err = tx.Exec(ctx, "delete", ids[i])

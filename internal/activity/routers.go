@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -59,14 +60,14 @@ func NewRouters(work *uow.UnitOfWork) *Routers {
 
 // Read returns the heartbeats, newest first, without their reports.
 func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
-	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, func(rows uow.Rows) (Heartbeat, error) { return scanHeartbeat(rows) })
+	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, func(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) })
 }
 
-func scanHeartbeat(rows uow.Rows, more ...any) (h Heartbeat, err error) {
+func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
 	var consumers string
 	var lag int64
 	var seen, now storage.Time
-	if err := rows.Scan(append([]any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now}, more...)...); err != nil {
+	if err := scan(append([]any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now}, more...)...); err != nil {
 		return h, err
 	}
 	h.PurgeLag, h.SeenAt, h.Age = time.Duration(lag)*time.Microsecond, seen.UTC(), max(0, now.UTC().Sub(seen.UTC()))
@@ -113,8 +114,8 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 
 func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 	var all []Heartbeat
-	err := tx.Each(ctx, "read", []any{routersRead}, func(rows uow.Rows) error {
-		h, err := scanHeartbeat(rows)
+	err := tx.Each(ctx, "read", []any{routersRead}, func(scan sqlrun.Scan) error {
+		h, err := scanHeartbeat(scan)
 		all = append(all, h)
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -71,8 +72,8 @@ func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string
 		counts Counts
 		active storage.Time
 	}
-	rows, err := optional.Query(ctx, t.feature, "read", []any{string(box), r.Minutes, r.Periods}, func(rows uow.Rows) (x row, err error) {
-		err = rows.Scan(&x.name, &x.ago, &x.counts[Processed], &x.counts[Failed], &x.counts[Dead], &x.active)
+	rows, err := optional.Query(ctx, t.feature, "read", []any{string(box), r.Minutes, r.Periods}, func(scan sqlrun.Scan) (x row, err error) {
+		err = scan(&x.name, &x.ago, &x.counts[Processed], &x.counts[Failed], &x.counts[Dead], &x.active)
 		return x, err
 	})
 	if err != nil {

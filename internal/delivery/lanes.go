@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // Lane describes the stored messages that are ahead of a message.
@@ -23,17 +22,4 @@ type Lanes interface {
 	Lane(ctx context.Context, p inbox.Postponed, details Details) (Lane, error)
 	// Summarize returns the zero Summary if it cannot read one. ctx belongs to a router's delivery.
 	Summarize(ctx context.Context, consumer string) Summary
-}
-
-// A LanesSource is embedded by a store, so that the store needs no exported method.
-type LanesSource func() Lanes
-
-func (s LanesSource) lanes() Lanes { return s() }
-
-// LanesOf returns the Lanes of store, or nil.
-func LanesOf[T any](store T) Lanes {
-	if s, ok := unwrap.As[interface{ lanes() Lanes }](store); ok {
-		return s.lanes()
-	}
-	return nil
 }

@@ -14,15 +14,17 @@ type Store interface {
 	Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
 }
 
-// The stores' packages set these functions, which keeps them out of the public API.
-var (
+// Inbox is like the inbox's Erase, but also erases the copies of sources. It returns the messages that
+// it could not verify as copies.
+type Inbox func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
+
+// Outbox is the outbox's part of an erasure.
+type Outbox struct {
+	Store
 	// ReadSources adds the outbox messages that e selects to sources, including those that are already
 	// erased. It skips the IDs that sources has.
-	ReadSources func(ctx context.Context, out Store, e inbox.Erasure, sources Sources) error
-	// EraseWithCopies is like the inbox's Erase, but also erases the copies of sources. It returns
-	// the messages that it could not verify as copies.
-	EraseWithCopies func(ctx context.Context, in Store, e inbox.Erasure, sources Sources) (inbox.EraseResult, []Message, error)
-)
+	ReadSources func(ctx context.Context, e inbox.Erasure, sources Sources) error
+}
 
 // Message identifies one consumer's message.
 type Message struct {
@@ -52,12 +54,12 @@ func (r Result) Err() error { return cmp.Or(cmp.Or(r.Inbox, &Box{}).Err, cmp.Or(
 
 // Run erases the messages that e selects. A nil store is skipped. With both stores, an erasure by
 // tenant includes the inbox copies of the tenant's outbox messages. Run is safe to repeat.
-func Run(ctx context.Context, in, out Store, e inbox.Erasure) Result {
+func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 	r := Result{NotReached: notReached(in != nil, out != nil, e)}
 	sources := Sources{}
 	readSources := func() (ok bool) {
 		if in != nil && out != nil && e.Tenant != "" {
-			if err := ReadSources(ctx, out, e, sources); err != nil {
+			if err := out.ReadSources(ctx, e, sources); err != nil {
 				r.Outbox = &Box{Err: err}
 				return false
 			}
@@ -90,9 +92,9 @@ func Run(ctx context.Context, in, out Store, e inbox.Erasure) Result {
 	return r
 }
 
-func (r *Result) eraseInbox(ctx context.Context, in Store, e inbox.Erasure, sources Sources) {
+func (r *Result) eraseInbox(ctx context.Context, in Inbox, e inbox.Erasure, sources Sources) {
 	var counts inbox.EraseResult
-	counts, r.Unverified, r.Inbox.Err = EraseWithCopies(ctx, in, e, sources)
+	counts, r.Unverified, r.Inbox.Err = in(ctx, e, sources)
 	r.Inbox.Messages += counts.Messages
 	r.Inbox.Canceled += counts.Canceled
 	r.Inbox.Errors += counts.Errors

@@ -8,7 +8,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // This file has the store's side of package rewriting.
@@ -21,19 +20,6 @@ type PartStore interface {
 	IsSplitting(ctx context.Context, consumer string) (bool, error)
 	// KeepRemainder adds a remainder to the retry queue, in a savepoint of the transaction of ctx.
 	KeepRemainder(ctx context.Context, p inbox.Postponed, details delivery.Details, wait time.Duration) error
-}
-
-// A PartStoreSource is embedded by a store, so that the store needs no exported method.
-type PartStoreSource func() PartStore
-
-func (s PartStoreSource) partStore() PartStore { return s() }
-
-// PartStoreOf returns the PartStore of store, or nil.
-func PartStoreOf[T any](store T) PartStore {
-	if s, ok := unwrap.As[interface{ partStore() PartStore }](store); ok {
-		return s.partStore()
-	}
-	return nil
 }
 
 // PartsOf returns the IDs in [rowformat.Origin.Parts].

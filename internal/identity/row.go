@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
-	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 )
 
 // Copy is a message in a retrying or dead row, or a delivery that is about to be stored.
@@ -30,32 +29,12 @@ type Copy struct {
 }
 
 // A CopyReader returns the retrying or dead message with the ID of key. Its Message is nil if there is
-// none. A store embeds a CopyReader, so that it needs no exported method.
+// none.
 type CopyReader func(ctx context.Context, key inbox.Key) (Copy, error)
 
-func (r CopyReader) reader() CopyReader { return r }
-
-// ReaderOf returns the CopyReader of store, or nil.
-func ReaderOf[T any](store T) CopyReader {
-	if s, ok := unwrap.As[interface{ reader() CopyReader }](store); ok {
-		return s.reader()
-	}
-	return nil
-}
-
 // A CopyMover replaces the row details.MovedFrom with a dead message, in a savepoint of the transaction
-// of ctx. The SQL store embeds it like a [CopyReader].
+// of ctx.
 type CopyMover func(ctx context.Context, dead inbox.Dead, details delivery.Details) error
-
-func (m CopyMover) mover() CopyMover { return m }
-
-// MoverOf returns the CopyMover of store, or nil.
-func MoverOf[T any](store T) CopyMover {
-	if s, ok := unwrap.As[interface{ mover() CopyMover }](store); ok {
-		return s.mover()
-	}
-	return nil
-}
 
 // Verdict tells the store what to do with a delivery whose ID already has a row.
 type Verdict int

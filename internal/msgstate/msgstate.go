@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -58,8 +59,8 @@ func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
 		return nil
 	}
 	list, _ := json.Marshal(seqs) // cannot fail
-	blocked, err := optional.Query(ctx, r.feature, string(r.box)+"_blocked", []any{string(list)}, func(rows uow.Rows) (seq int64, err error) {
-		err = rows.Scan(&seq)
+	blocked, err := optional.Query(ctx, r.feature, string(r.box)+"_blocked", []any{string(list)}, func(scan sqlrun.Scan) (seq int64, err error) {
+		err = scan(&seq)
 		return seq, err
 	})
 	if optional.IgnoreUnsupported(err) != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -44,8 +45,8 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 		seq  int64
 		gone bool
 	}
-	page, err := Query(ctx, f, "sweep", []any{s.after.Load(), size}, func(rows uow.Rows) (m mark, err error) {
-		err = rows.Scan(&m.seq, &m.gone)
+	page, err := Query(ctx, f, "sweep", []any{s.after.Load(), size}, func(scan sqlrun.Scan) (m mark, err error) {
+		err = scan(&m.seq, &m.gone)
 		return m, err
 	})
 	if err != nil {

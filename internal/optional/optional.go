@@ -11,13 +11,9 @@ import (
 	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// retries limits how often a transaction is retried after a deadlock or a busy database.
-const retries = 5
 
 // A Feature runs the statements of one SQL file. Its methods return an error that matches
 // [errors.ErrUnsupported] if the file cannot be loaded, or if a table or privilege is missing. They
@@ -27,43 +23,38 @@ const retries = 5
 // such an error, the Feature runs that statement first, which keeps errors out of the server's log.
 type Feature struct {
 	work        *uow.UnitOfWork
-	planner     *queryplan.Planner
-	load        func() (dialect.Queries, error)
+	load        func() (*sqlrun.Runner, error)
 	unavailable atomic.Bool
 }
 
 // New returns the feature whose statements are in file. It does not query the database.
 func New(work *uow.UnitOfWork, file string) *Feature {
-	return &Feature{work: work, planner: queryplan.New(work), load: sync.OnceValues(func() (dialect.Queries, error) {
+	return &Feature{work: work, load: sync.OnceValues(func() (*sqlrun.Runner, error) {
 		if err := work.Validate(); err != nil {
 			return nil, err
 		}
-		queries, err := work.Dialect().Load(file)
-		switch {
+		db := sqlrun.New(work, file)
+		switch err := db.Err(); {
 		case err != nil: // a custom dialect can inherit the file, but override parts.sql
 			return nil, unavailableError{fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)}
-		case len(queries) == 0:
+		case db.Empty():
 			return nil, unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)}
 		}
-		return queries, nil
+		return db, nil
 	})}
 }
 
 // Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
 // that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
-// Table scans are disabled while fn runs; see package queryplan. A transaction of
-// [queryplan.Planner.Share] needs no savepoint.
+// Table scans are disabled while fn runs; see package sqlrun. A transaction of
+// [sqlrun.Runner.Share] needs no savepoint.
 func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
-	queries, err := f.load()
+	db, err := f.load()
 	if err != nil {
 		return err
 	}
 	run := func(ctx context.Context) error {
-		conn, err := f.work.StoreConn(ctx)
-		if err != nil {
-			return err
-		}
-		tx := Tx{conn, queries, f.planner}
+		tx := Tx{db}
 		if f.unavailable.Load() {
 			if err := tx.Require(ctx); err != nil {
 				return err
@@ -72,12 +63,12 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 		return fn(ctx, tx)
 	}
 	switch {
-	case f.planner.Sharing(ctx):
+	case db.Sharing(ctx):
 		return f.classify(run(ctx))
 	case InTransaction(ctx, f.work):
-		return f.classify(f.work.Do(ctx, f.planner.Borrowed(run))) // options do not apply to a savepoint
+		return f.classify(f.work.Do(ctx, db.Borrowed(run))) // options do not apply to a savepoint
 	}
-	return f.classify(f.work.Do(ctx, f.planner.Own(run), append([]uow.Option{uow.Retry(retries)}, opts...)...))
+	return f.classify(f.work.Do(ctx, db.WithoutScans(run), append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)...))
 }
 
 // Require is like [Tx.Require], in a read-only transaction if ctx carries none.
@@ -85,41 +76,52 @@ func (f *Feature) Require(ctx context.Context) error {
 	return f.Do(ctx, func(ctx context.Context, tx Tx) error { return tx.Require(ctx) }, uow.ReadOnly())
 }
 
-// Query runs a read-only statement and returns its rows, converted by scan.
-func Query[T any](ctx context.Context, f *Feature, name string, args []any, scan func(uow.Rows) (T, error)) ([]T, error) {
-	return query(ctx, f, !f.planner.HasSettings(), name, args, scan)
+// Query runs a read-only statement and returns its converted rows.
+func Query[T any](ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error)) ([]T, error) {
+	return query(ctx, f, false, name, args, convert)
 }
 
 // Peek is like [Query], for a table that is always small. If ctx carries no transaction, it takes one
 // round trip where the driver allows that.
-func Peek[T any](ctx context.Context, f *Feature, name string, args []any, scan func(uow.Rows) (T, error)) ([]T, error) {
-	return query(ctx, f, true, name, args, scan)
+func Peek[T any](ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error)) ([]T, error) {
+	return query(ctx, f, true, name, args, convert)
 }
 
-func query[T any](ctx context.Context, f *Feature, look bool, name string, args []any, scan func(uow.Rows) (T, error)) (all []T, err error) {
-	queries, err := f.load()
+func query[T any](ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error)) (all []T, err error) {
+	db, err := f.load()
 	if err != nil {
 		return nil, err
 	}
-	collect := func(rows uow.Rows) error {
-		value, err := scan(rows)
+	collect := func(scan sqlrun.Scan) error {
+		value, err := convert(scan)
 		all = append(all, value)
 		return err
 	}
-	if look && !InTransaction(ctx, f.work) && !f.unavailable.Load() {
-		rows, err := f.work.Look(ctx, queries[name], args...)
-		if err == nil {
-			err = sqlrows.Each(rows, func(sqlrows.Scan) error { return collect(rows) })
-		}
-		if !errors.Is(err, errors.ErrUnsupported) && f.work.Class(err) != dialect.Retryable {
-			return all, f.classify(err)
-		}
+	inTransaction := func() error {
+		return f.Do(ctx, func(ctx context.Context, tx Tx) error {
+			all = nil
+			return tx.Each(ctx, name, args, collect)
+		}, uow.ReadOnly())
 	}
-	err = f.Do(ctx, func(ctx context.Context, tx Tx) error {
-		all = nil
-		return tx.Each(ctx, name, args, collect)
-	}, uow.ReadOnly())
+	if !small && db.HasSettings() || InTransaction(ctx, f.work) || f.unavailable.Load() {
+		err = inTransaction()
+	} else {
+		err = f.classify(db.Fallback(sqlrun.IfRetryable, db.LookEach(ctx, name, args, collect), inTransaction))
+	}
 	return all, err
+}
+
+// Tx runs a feature's statements in the transaction of [Feature.Do].
+type Tx struct{ *sqlrun.Runner }
+
+// Require runs the statement "available", if the dialect has it, and fails if that reports false.
+// Call it where a table in the wrong schema would not make the other statements fail.
+func (t Tx) Require(ctx context.Context) error {
+	available := !t.Has("available")
+	if _, err := t.Row(ctx, t.Choose("available"), nil, &available); err != nil || available {
+		return err
+	}
+	return errNoTables
 }
 
 const remedy = "run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints"

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -49,7 +50,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 			}
 		}
 		return nil
-	}, uow.Retry(retries))
+	}, uow.Retry(sqlrun.Retries))
 	if err != nil && (Denied(err) || (&Feature{work: work}).missing(err)) {
 		return unavailableError{err}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -61,9 +62,9 @@ func (t *Table) Copy(ctx context.Context, former, name string) error {
 
 // Pauses returns the pauses, sorted by name.
 func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
-	return optional.Peek(ctx, t.feature, "pauses", []any{t.box}, func(rows uow.Rows) (p inbox.Pause, err error) {
+	return optional.Peek(ctx, t.feature, "pauses", []any{t.box}, func(scan sqlrun.Scan) (p inbox.Pause, err error) {
 		var since storage.Time
-		err = rows.Scan(&p.Name, &p.By, &p.Reason, &since)
+		err = scan(&p.Name, &p.By, &p.Reason, &since)
 		p.Since = since.UTC()
 		return p, err
 	})

@@ -7,55 +7,14 @@ package purge
 
 import (
 	"context"
-	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
-// SQL runs the statements of purge.sql in the transaction of a context.
-type SQL struct {
-	work    *uow.UnitOfWork
-	planner *queryplan.Planner
-	load    func() (dialect.Queries, error)
-}
-
-// NewSQL returns the statements of the dialect of work. It does not query the database.
-func NewSQL(work *uow.UnitOfWork) *SQL {
-	return &SQL{work, queryplan.New(work), sync.OnceValues(func() (dialect.Queries, error) { return work.Dialect().Load("purge.sql") })}
-}
-
-// Has reports whether the dialect has the statement. If the file cannot be loaded, for example
-// because a custom dialect inherits it without its parts, the dialect has none.
-func (s *SQL) Has(name string) bool {
-	queries, _ := s.load()
-	return queries[name] != ""
-}
-
-// Each runs a statement and calls fn for each row. fn must not run other statements.
-func (s *SQL) Each(ctx context.Context, name string, args []any, fn func(sqlrows.Scan) error) error {
-	queries, err := s.load()
-	if err != nil {
-		return err
-	}
-	conn, err := s.work.StoreConn(ctx)
-	if err != nil {
-		return err
-	}
-	rows, err := queryplan.Run(ctx, s.planner, queries, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
-	if err != nil {
-		return err
-	}
-	return sqlrows.Each(rows, fn)
-}
-
-// Row runs a statement that returns at most one row, and scans that row into dest.
-func (s *SQL) Row(ctx context.Context, name string, args []any, dest ...any) error {
-	return s.Each(ctx, name, args, func(scan func(...any) error) error { return scan(dest...) })
-}
+// File is the dialect's file with the purge statements. Give it a separate runner, which then has no
+// statements if a custom dialect inherits the file without its parts.
+const File = "purge.sql"
 
 // A Cursor is a position in the order in which rows expire. The zero value precedes all rows.
 type Cursor struct {
@@ -76,22 +35,22 @@ type Chunk struct {
 
 // Delete runs a statement that deletes a chunk, and returns the number of rows. args follow the
 // three arguments that all such statements take.
-func (s *SQL) Delete(ctx context.Context, c *Chunk, name string, args ...any) (int64, error) {
-	return s.Scan(ctx, c, name, args, nil, func(Cursor) {})
+func (c *Chunk) Delete(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (int64, error) {
+	return c.Scan(ctx, db, name, args, nil, func(Cursor) {})
 }
 
-// Scan is like [SQL.Delete] for a statement with additional columns. For each row, it scans these
+// Scan is like [Chunk.Delete] for a statement with additional columns. For each row, it scans these
 // into dest and calls fn.
-func (s *SQL) Scan(ctx context.Context, c *Chunk, name string, args, dest []any, fn func(Cursor)) (n int64, err error) {
+func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, dest []any, fn func(Cursor)) (n int64, err error) {
 	if c.cutoff == 0 {
 		var now int64
-		if err := s.Row(ctx, "clock", nil, &now); err != nil {
+		if _, err := db.Row(ctx, "clock", nil, &now); err != nil {
 			return 0, err
 		}
 		c.cutoff = now - c.Age.Microseconds()
 	}
 	c.Next = c.From
-	err = s.Each(ctx, name, append([]any{c.cutoff, c.Limit, c.From.At}, args...), func(scan func(...any) error) error {
+	err = db.Each(ctx, name, append([]any{c.cutoff, c.Limit, c.From.At}, args...), func(scan func(...any) error) error {
 		var row Cursor
 		if err := scan(append([]any{&row.At, &row.Seq}, dest...)...); err != nil {
 			return err

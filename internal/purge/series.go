@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // rest is how long a kind without expired rows is skipped while other kinds have full chunks.
@@ -113,18 +115,19 @@ func (s *Series) get(kind string) progress {
 
 // Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row.
 // It reads in the transaction of ctx, and starts at the cursors.
-func (s *Series) Lag(ctx context.Context, sql *SQL, kinds []Kind) (lag time.Duration, err error) {
-	var now int64
-	if sql.Has("clock") {
-		err = sql.Row(ctx, "clock", nil, &now)
+func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {
+	if !db.Has("clock") {
+		return 0, nil
 	}
+	var now int64
+	_, err = db.Row(ctx, "clock", nil, &now)
 	for _, kind := range kinds {
-		if err != nil || kind.Age <= 0 || !sql.Has(kind.Oldest) {
+		if err != nil || kind.Age <= 0 || !db.Has(kind.Oldest) {
 			continue
 		}
 		cutoff := now - kind.Age.Microseconds()
 		oldest := cutoff
-		err = sql.Row(ctx, kind.Oldest, append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...), &oldest)
+		_, err = db.Row(ctx, kind.Oldest, append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...), &oldest)
 		lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
 	}
 	return lag, err

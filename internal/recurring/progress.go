@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -39,9 +40,9 @@ func InTables(work *uow.UnitOfWork) Store {
 type tables struct{ schedules, recurring *optional.Feature }
 
 func (t tables) progress(ctx context.Context, name string) (now, done time.Time, err error) {
-	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(rows uow.Rows) (struct{}, error) {
+	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
 		var clock, until storage.Time
-		err := rows.Scan(&clock, &until)
+		err := scan(&clock, &until)
 		now, done = clock.UTC(), until.UTC()
 		return struct{}{}, err
 	})
@@ -75,9 +76,9 @@ func (t tables) advance(ctx context.Context, names []string, first, last time.Ti
 }
 
 func (t tables) definitions(ctx context.Context, schedule string) ([]definition, error) {
-	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, func(rows uow.Rows) (d definition, err error) {
+	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, func(scan sqlrun.Scan) (d definition, err error) {
 		var since storage.Time
-		err = rows.Scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
+		err = scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
 		d.since = since.UTC()
 		return d, err
 	})

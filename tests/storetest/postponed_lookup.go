@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 )
 
 func failedWithKey(id, orderingKey string) inbox.Postponed {
@@ -88,7 +89,7 @@ func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
 			kept, _, err := b.postponer().Behind(b.routed(t.Context(), details), p)
 			require.NoError(t, err)
 			assert.Equal(t, test.want != "", kept, "%+v", test)
-			lane, err := delivery.LanesOf(b.postponer()).Lane(t.Context(), p, details)
+			lane, err := storeapi.InboxOf(b.postponer()).Lanes.Lane(t.Context(), p, details)
 			require.NoError(t, err)
 			assert.Equal(t, !kept, lane.Head == "", "%+v", test)
 			assert.Equal(t, test.own == record && test.want == partition, lane.Merged, "%+v", test)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -109,8 +110,8 @@ func (m *copiesModel) erase(f inboxFixture, tenant string, verdicts map[string]i
 			listed = append(listed, erasure.Message{Consumer: in.consumer, MessageID: in.id})
 		}
 	}
-	predicted := erasure.Run(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant, DryRun: true})
-	result := erasure.Run(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant})
+	predicted := storeapi.Erase(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant, DryRun: true})
+	result := storeapi.Erase(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant})
 	require.NoError(f.t, result.Err())
 	require.Equal(f.t, predicted, result)
 	require.ElementsMatch(f.t, listed, result.Unverified)

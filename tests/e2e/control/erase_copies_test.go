@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -45,7 +46,7 @@ func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 		erase := func(e inbox.Erasure, messages int, unverified ...string) {
 			t.Helper()
 			for _, e.DryRun = range []bool{true, false} {
-				r := erasure.Run(t.Context(), f.store, s.outbox.(erasure.Store), e)
+				r := storeapi.Erase(t.Context(), f.store, s.outbox.(erasure.Store), e)
 				require.NoError(t, r.Err())
 				require.Equal(t, messages, r.Inbox.Messages)
 				var ids []string
@@ -84,7 +85,7 @@ func TestF5_ErasureKeepsAnotherProducersMessage(t *testing.T) {
 			o.add(outboxstore.Envelope{Topic: "customers", Tenant: c.id, Message: message.NewMessage(c.id, []byte(c.payload))})
 			f.secret = c.payload
 			f.postpone(c.id, "") // on the topic "orders"
-			r := erasure.Run(t.Context(), f.store, s.outbox.(erasure.Store), inbox.Erasure{Tenant: c.id})
+			r := storeapi.Erase(t.Context(), f.store, s.outbox.(erasure.Store), inbox.Erasure{Tenant: c.id})
 			require.NoError(t, r.Err())
 			assert.Equal(t, c.isCopy, r.Inbox.Canceled == 1, "canceled: %+v", c)
 			assert.Equal(t, !c.isCopy, len(r.Unverified) == 1, "listed: %+v", c)

@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -41,7 +42,7 @@ func TestF5_ErasureIncludesOutputWithAnInheritedTenant(t *testing.T) {
 			f.bury(tenant + " output")
 		}
 
-		r := erasure.Run(t.Context(), f.store, outbox, inbox.Erasure{Tenant: "acme"})
+		r := storeapi.Erase(t.Context(), f.store, outbox, inbox.Erasure{Tenant: "acme"})
 		require.NoError(t, r.Err())
 		require.Empty(t, r.Unverified)
 		for table, others := range map[string]int{"inbox_stored": 2, "outbox_messages": 1} {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -150,7 +150,7 @@ func TestF9_ProcessedCopyOfAnErasedOutboxMessageStaysSkipped(t *testing.T) {
 		}))
 		f.requireOutcome(inbox.Fresh, copied, shared, serial)
 
-		result := erasure.Run(ctx, s.inbox.(*inboxstore.Store), out, inbox.Erasure{Tenant: "acme"})
+		result := storeapi.Erase(ctx, s.inbox.(*inboxstore.Store), out, inbox.Erasure{Tenant: "acme"})
 		require.NoError(t, result.Err())
 		require.Zero(t, result.Inbox.EraseResult)
 		f.forget(2)

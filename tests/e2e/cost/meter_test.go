@@ -13,7 +13,7 @@ import (
 	"testing/fstest"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -147,7 +147,7 @@ func (c *meteredConn) prepare(query string, args []any) (string, []any) {
 	} else if strings.HasPrefix(query, "EXPLAIN ") { // optional.Table.Check has no SQL file
 		c.next("privilege check")
 	}
-	limits := c.meter.limits[strings.TrimSuffix(c.current, queryplan.IndexedSuffix)]
+	limits := c.meter.limits[strings.TrimSuffix(c.current, sqlrun.IndexedSuffix)]
 	if limits == nil {
 		return query, args
 	}

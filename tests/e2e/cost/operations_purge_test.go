@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -45,5 +46,5 @@ func purgeChunk(ctx context.Context, f *fixture, limit int) int64 {
 }
 
 func purgeLag(ctx context.Context, f *fixture) time.Duration {
-	return max(must(purge.Lag(f.in, retention)(ctx)), must(purge.Lag(f.out, retention)(ctx)))
+	return max(must(storeapi.Lag(f.in, retention)(ctx)), must(storeapi.Lag(f.out, retention)(ctx)))
 }

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 var printCosts = flag.Bool("costs", false, "log the cost of every statement")
@@ -103,7 +103,7 @@ func (r *report) problems() (lines []string) {
 	if r.unfinished == 0 {
 		_, statements := labeled(r.dialect)
 		for _, statement := range statements {
-			runs := func(name string) bool { return r.measured[name] || r.measured[name+queryplan.IndexedSuffix] }
+			runs := func(name string) bool { return r.measured[name] || r.measured[name+sqlrun.IndexedSuffix] }
 			if !runs(statement) && !runs(replacements[statement]) && !hasReason(statement) {
 				lines = append(lines, statement+": no operation runs it; add an operation or a reason")
 			}

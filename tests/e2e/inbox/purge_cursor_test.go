@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -147,7 +148,7 @@ func (b *purgeBench) lag(kind purgeKind) time.Duration {
 	if kind.table == "outbox_messages" {
 		store = b.out
 	}
-	lag, err := purge.Lag(store, purge.Retention{Processed: time.Hour, Stored: time.Hour, Forwarded: time.Hour, Dead: time.Hour})(b.t.Context())
+	lag, err := storeapi.Lag(store, purge.Retention{Processed: time.Hour, Stored: time.Hour, Forwarded: time.Hour, Dead: time.Hour})(b.t.Context())
 	require.NoError(b.t, err)
 	return lag.Round(time.Hour)
 }

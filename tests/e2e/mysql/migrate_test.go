@@ -14,7 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/queryplan"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -53,7 +53,7 @@ func count(t *testing.T, db *sql.DB, query string) (n int) {
 func indexed(t *testing.T, db *sql.DB, d dialect.Dialect) (found bool) {
 	work := uow.New(uow.SQL(db), d)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) (err error) {
-		found, err = queryplan.New(work).Indexed(ctx)
+		found, err = sqlrun.New(work).Indexed(ctx)
 		return err
 	}))
 	return found

@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 )
 
 // erasureJSON is the output of erase. A box is omitted if it was not selected, or not reached.
@@ -176,7 +177,7 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 	for _, b := range boxes {
 		stores[b.name] = b.store(db)
 	}
-	r := erasure.Run(ctx, stores["inbox"], stores["outbox"], e)
+	r := storeapi.Erase(ctx, stores["inbox"], stores["outbox"], e)
 	return erasureJSON{
 		DryRun: e.DryRun, Complete: r.Err() == nil, Inbox: newErasedJSON(r.Inbox), Outbox: newErasedJSON(r.Outbox),
 		Unverified: r.Unverified, NotReached: r.NotReached,

@@ -17,8 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // storedList lists the stored inbox messages with a state name.
@@ -98,8 +98,8 @@ func (l storedList) pages(ctx context.Context, db *database.DB, after int64) ite
 // numbers returns the numbers of all rows that can have the list's state. No index has them in order.
 func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, error) {
 	query := func(file, name string, args ...any) ([]int64, error) {
-		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, func(rows uow.Rows) (seq int64, err error) {
-			err = rows.Scan(&seq)
+		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, func(scan sqlrun.Scan) (seq int64, err error) {
+			err = scan(&seq)
 			return seq, err
 		})
 	}
@@ -115,10 +115,10 @@ func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, erro
 	return query("state.sql", "inbox_unfinished", "accepted")
 }
 
-func scanStored(rows uow.Rows) (f inbox.Finding, err error) {
+func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, now storage.Time
-	err = rows.Scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
+	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
 	f.State, f.Consumer, f.At, f.Now = msgstate.Of(state), rowformat.Consumer(f.Consumer), due.UTC(), now.UTC()
 	if owner, _, _, original := rowformat.ParseOriginal(f.Consumer, f.LastError); original && f.State == inbox.StateHandled {
 		f.State, f.Consumer = inbox.StateEdited, owner

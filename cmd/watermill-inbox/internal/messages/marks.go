@@ -6,7 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
-	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // mark records that a finished row was canceled or erased.
@@ -19,9 +19,9 @@ func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []in
 		return marks, nil
 	}
 	list, _ := json.Marshal(seqs) // cannot fail
-	_, err := optional.Query(ctx, optional.New(db.UnitOfWork, "console_marks.sql"), string(box)+"_marks", []any{string(list)}, func(rows uow.Rows) (seq int64, err error) {
+	_, err := optional.Query(ctx, optional.New(db.UnitOfWork, "console_marks.sql"), string(box)+"_marks", []any{string(list)}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var m mark
-		err = rows.Scan(&seq, new(any), new(any), &m.canceled, &m.erased)
+		err = scan(&seq, new(any), new(any), &m.canceled, &m.erased)
 		marks[seq] = m
 		return seq, err
 	})

@@ -14,10 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 const republishWarning = `Consumers handle a message again if it is dead, discarded or retrying in their inbox, or if its
@@ -141,10 +141,10 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 	return selected, nil
 }
 
-func scanFinished(rows uow.Rows) (f inbox.Finding, err error) {
+func scanFinished(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var at storage.Time
-	err = rows.Scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &at, new(any))
+	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &at, new(any))
 	f.State, f.At = inbox.State(state), at.UTC()
 	return f, err
 }

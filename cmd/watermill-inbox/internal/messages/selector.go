@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Selector is an argument that is compared with stored text, such as an ID or a tenant.
@@ -144,9 +144,9 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 	for last := (inbox.Key{}); err == nil && !found; {
 		var page []inbox.Key
 		args := []any{last.Consumer, last.MessageID, inboxstore.MaxPage}
-		page, err = optional.Query(ctx, statements, "scan_processed", args, func(rows uow.Rows) (key inbox.Key, err error) {
+		page, err = optional.Query(ctx, statements, "scan_processed", args, func(scan sqlrun.Scan) (key inbox.Key, err error) {
 			var owner *string
-			err = rows.Scan(&key.Consumer, &key.MessageID, &owner)
+			err = scan(&key.Consumer, &key.MessageID, &owner)
 			found = found || owner != nil && *owner == tenant
 			return key, err
 		})

@@ -1,4 +1,4 @@
-package queryplan
+package sqlrun
 
 import (
 	"context"
@@ -20,17 +20,17 @@ type sharedKey struct{}
 // returns the error of the failed query itself, such as a statement timeout.
 //
 // fn must not query concurrently, or wait for anything that needs another connection.
-func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) error {
-	if p.Sharing(ctx) {
+func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) error {
+	if r.Sharing(ctx) {
 		return fn(ctx)
 	}
-	if ctx = uow.Detach(ctx); !p.HasSettings() {
+	if ctx = uow.Detach(ctx); !r.HasSettings() {
 		return fn(ctx)
 	}
 	var finished, final bool
-	err := p.work.Do(ctx, p.Own(func(ctx context.Context) error {
-		err := fn(context.WithValue(ctx, sharedKey{}, p.work))
-		finished, final = err == nil, p.final(err)
+	err := r.work.Do(ctx, r.WithoutScans(func(ctx context.Context) error {
+		err := fn(context.WithValue(ctx, sharedKey{}, r.work))
+		finished, final = err == nil, r.final(err)
 		return err
 	}), uow.ReadOnly())
 	switch {
@@ -43,27 +43,27 @@ func (p *Planner) Share(ctx context.Context, fn func(context.Context) error) err
 }
 
 // final reports whether err is a server error that would also occur outside the shared transaction.
-func (p *Planner) final(err error) bool {
+func (r *Runner) final(err error) bool {
 	const transactionState, sessionEnded = "25", "57P0" // SQLSTATE prefixes
 	var server interface{ SQLState() string }
-	if !errors.As(err, &server) || p.work.Class(err) == dialect.Retryable {
+	if !errors.As(err, &server) || r.work.Class(err) == dialect.Retryable {
 		return false
 	}
 	return !strings.HasPrefix(server.SQLState(), transactionState) && !strings.HasPrefix(server.SQLState(), sessionEnded)
 }
 
-// Sharing reports whether ctx carries a transaction that [Planner.Share] began.
-func (p *Planner) Sharing(ctx context.Context) bool {
-	if p == nil || ctx.Value(sharedKey{}) != p.work {
+// Sharing reports whether ctx carries a transaction that [Runner.Share] began.
+func (r *Runner) Sharing(ctx context.Context) bool {
+	if ctx.Value(sharedKey{}) != r.work {
 		return false
 	}
-	_, err := p.work.Conn(ctx)
+	_, err := r.work.Conn(ctx)
 	return err == nil
 }
 
-// Detach is like [uow.Detach], but keeps a transaction that [Planner.Share] began.
-func (p *Planner) Detach(ctx context.Context) context.Context {
-	if p.Sharing(ctx) {
+// Detach is like [uow.Detach], but keeps a transaction that [Runner.Share] began.
+func (r *Runner) Detach(ctx context.Context) context.Context {
+	if r.Sharing(ctx) {
 		return ctx
 	}
 	return uow.Detach(ctx)
