@@ -7,7 +7,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
@@ -29,7 +29,7 @@ func (h *handler) mayJoin() bool {
 // the subscriber's database.
 func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	r := h.router
-	samePool, _ := introspect.BelongsTo(tx, connpool.StandardPool(r.cfg.UnitOfWork)) // inspectDependencies logs the error
+	samePool, _ := introspect.BelongsTo(tx, backend.Of(r.cfg.UnitOfWork).StandardPool()) // inspectDependencies logs the error
 	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool && !logJoinerMissing.Rejected(h.logger)
 	if join {
 		h.logJoining.Do(func() { logJoinerMissing.Log(h.logger, h.fields()) })

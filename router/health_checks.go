@@ -11,7 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
@@ -34,7 +34,7 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	if err := r.pingDatabase(ctx); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
-	if err := halfopen.Of(r.cfg.UnitOfWork).Err(); err != nil {
+	if err := backend.Of(r.cfg.UnitOfWork).Monitor().Err(); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
 	if err := r.checkWritable(ctx); err != nil {
@@ -180,7 +180,7 @@ func (r *Router) checkWritable(ctx context.Context) error {
 		if !connected && errors.Is(err, context.DeadlineExceeded) { // the pool may be full of blocked work
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
 			defer cancel()
-			blocked = halfopen.Of(work).Blocks(ctx, statement)
+			blocked = backend.Of(work).Monitor().Blocks(ctx, statement)
 		}
 		if blocked {
 			h.blockedWrites.Add(1)

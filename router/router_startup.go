@@ -14,8 +14,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
@@ -184,7 +184,7 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 
 	_, err := introspect.Connector(samplePool)
 	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted. Half-open connections are not detected.")
-	logline.IfUnreadable(r.logger, halfopen.Inspect(ctx, work), "A half-open database connection fails readiness, but is not closed.")
+	logline.IfUnreadable(r.logger, backend.Of(work).InspectSocket(ctx), "A half-open database connection fails readiness, but is not closed.")
 	_, err = introspect.BelongsTo(sampleTx, nil)
 	logline.IfUnreadable(r.logger, err, "Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	logline.IfUnreadable(r.logger, introspect.CheckContexts(), "A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")

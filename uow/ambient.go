@@ -110,13 +110,6 @@ type AmbientOption func(*ambient.Options)
 // Fix the logged calls and remove the option. For a service that still writes on the pool, use [DryRun].
 func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
-func init() {
-	ambient.RouterOf = func(work any, o ambient.Options) (any, ambient.Router) {
-		w := work.(*UnitOfWork)
-		return w.beginner, w.router(o)
-	}
-}
-
 func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
 	switch {

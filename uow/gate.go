@@ -6,13 +6,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
-func init() {
-	connpool.StandardPool = func(work any) *sql.DB {
-		std, _ := work.(*UnitOfWork).beginner.(stdBeginner)
-		return std.db
-	}
-}
-
 // gateOf returns the gate that limits the handler transactions on b's pool.
 func gateOf(b Beginner) *connpool.Gate {
 	if gated, ok := b.(connpool.Gated); ok {

@@ -52,10 +52,10 @@ func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
 	if w == nil {
 		return nil // Validate on nil reports the missing database
 	}
-	c := *w
+	c := w.clone()
 	c.notifierHolder, c.notifyFault = notify.Hold(nil), nil
 	c.fault = c.validate()
-	return &c
+	return c
 }
 
 // holdNotifier returns the notifier for b, or none if b or the dialect has no notifications.

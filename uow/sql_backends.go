@@ -21,22 +21,22 @@ type backends struct {
 	closing sync.Mutex // limits CloseEnded to one query per interval
 
 	mu      sync.Mutex
-	byConn  map[*byte]backend
+	byConn  map[*byte]pqBackend
 	pruneAt int
 }
 
-// backend is the zero value if the driver is not lib/pq.
-type backend struct {
+// pqBackend is the zero value if the driver is not lib/pq.
+type pqBackend struct {
 	halfopen.SocketConn
 	pid string
 }
 
-func backendOf(native any) backend {
+func backendOf(native any) pqBackend {
 	found, err := introspect.Postgres(native)
 	if found == nil || err != nil || found.Socket == nil {
-		return backend{}
+		return pqBackend{}
 	}
-	return backend{halfopen.SocketConn{Socket: found.Socket}, strconv.Itoa(int(found.PID))}
+	return pqBackend{halfopen.SocketConn{Socket: found.Socket}, strconv.Itoa(int(found.PID))}
 }
 
 func (b *backends) add(native any) {
@@ -50,7 +50,7 @@ func (b *backends) add(native any) {
 		return
 	}
 	if b.byConn == nil {
-		b.byConn = map[*byte]backend{}
+		b.byConn = map[*byte]pqBackend{}
 	}
 	if len(b.byConn) >= b.pruneAt {
 		b.prune()
@@ -59,11 +59,11 @@ func (b *backends) add(native any) {
 }
 
 func (b *backends) prune() {
-	maps.DeleteFunc(b.byConn, func(_ *byte, c backend) bool { return !c.IsOpen() })
+	maps.DeleteFunc(b.byConn, func(_ *byte, c pqBackend) bool { return !c.IsOpen() })
 	b.pruneAt = 2*len(b.byConn) + 16
 }
 
-func (b *backends) open() []backend {
+func (b *backends) open() []pqBackend {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.prune()

@@ -13,26 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 )
-
-func init() {
-	halfopen.Of = func(work any) *halfopen.Monitor {
-		if monitored, ok := work.(*UnitOfWork).beginner.(halfopen.Monitored); ok {
-			return monitored.Monitor()
-		}
-		return nil
-	}
-	halfopen.Inspect = func(ctx context.Context, work any) (unreadable error) {
-		if std, _ := work.(*UnitOfWork).beginner.(stdBeginner); std.pool != nil {
-			_ = std.pool.use(ctx, func(conn *watchedConn) error {
-				_, unreadable = introspect.Socket(conn.native)
-				return nil
-			})
-		}
-		return unreadable
-	}
-}
 
 // watchedPool is a database/sql pool of a network database. It checks connections out explicitly, so that
 // package halfopen can watch them.

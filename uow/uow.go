@@ -9,6 +9,7 @@ import (
 	"weak"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
@@ -16,6 +17,8 @@ import (
 // UnitOfWork runs functions in transactions on one database. Each store is created with a
 // UnitOfWork, so it can tell whether the transaction in a context belongs to its database.
 type UnitOfWork struct {
+	backendHandle
+
 	beginner  Beginner
 	dialect   dialect.Dialect
 	isolation sql.IsolationLevel
@@ -37,6 +40,7 @@ type UnitOfWork struct {
 // reported together by [UnitOfWork.Validate], by router.New and on first use.
 func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b)}
+	w.backendHandle = backend.New(internalAPI{w})
 	w.warnedOfIsolation = new(sync.Once)
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
@@ -78,9 +82,16 @@ func (w *UnitOfWork) WithIsolation(level sql.IsolationLevel) *UnitOfWork {
 	if w == nil {
 		return nil // Validate on nil reports the missing database
 	}
-	c := *w
+	c := w.clone()
 	c.isolation = level
 	c.fault = c.validate()
+	return c
+}
+
+// clone returns a copy of w whose internal API refers to the copy.
+func (w *UnitOfWork) clone() *UnitOfWork {
+	c := *w
+	c.backendHandle = backend.New(internalAPI{&c})
 	return &c
 }
 

@@ -56,10 +56,6 @@ type Router struct {
 	Log  Logger
 }
 
-// RouterOf returns the driver adapter of a *uow.UnitOfWork, and a router for its pool. Package uow sets
-// it, which keeps the accessor out of the public API.
-var RouterOf func(work any, o Options) (beginner any, r Router)
-
 // Route is like Find, but logs a refusal, and then enforces it or chooses the pool.
 func (r Router) Route(ctx context.Context) (Scope, error) {
 	scope, err := r.Find(ctx)

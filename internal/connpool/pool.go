@@ -6,7 +6,6 @@
 package connpool
 
 import (
-	"database/sql"
 	"runtime"
 	"sync"
 	"weak"
@@ -27,10 +26,6 @@ type Gated interface {
 	// Gate returns the pool's gate, or nil if there is no pool.
 	Gate() *Gate
 }
-
-// StandardPool returns the database/sql pool of a *uow.UnitOfWork, or nil if it has another driver.
-// Package uow sets it, which keeps the accessor out of the public API.
-var StandardPool func(work any) *sql.DB
 
 // gates maps a weak pointer to a pool to its *Gate, so that an unused pool can be collected.
 var gates sync.Map

@@ -63,14 +63,6 @@ type Monitored interface {
 	Monitor() *Monitor
 }
 
-// These functions take a *uow.UnitOfWork. Package uow sets them, which keeps them out of the public API.
-var (
-	// Of returns the monitor of work, or nil.
-	Of func(work any) *Monitor
-	// Inspect returns an error if the driver has changed so that its socket cannot be found.
-	Inspect func(ctx context.Context, work any) error
-)
-
 // Monitor holds the state that the watches of one pool share.
 type Monitor struct {
 	pool       Pool

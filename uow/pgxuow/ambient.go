@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -34,8 +35,8 @@ type DB struct {
 func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 	err := cmp.Or(work.Validate(), ambient.CheckRuntime())
 	if err == nil {
-		adapter, router := ambient.RouterOf(work, ambient.Apply(opts))
-		if b, ok := adapter.(beginner); ok {
+		router := backend.Of(work).AmbientRouter(ambient.Apply(opts))
+		if b, ok := backend.Of(work).Beginner().(beginner); ok {
 			return &DB{b.pool, router}
 		}
 		err = errors.New("pgxuow: Ambient needs a unit of work from pgxuow.Pool; for database/sql, use uow.Ambient")

@@ -8,7 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -18,18 +18,18 @@ func TestA25_ApplicationMayFillThePool(t *testing.T) {
 	t.Parallel()
 	s := newService(t, "pq", 2)
 	s.fill(t, 2)
-	db := connpool.StandardPool(s.work)
+	db := backend.Of(s.work).StandardPool()
 	joined, err := db.Begin()
 	require.NoError(t, err)
 	backfill, err := db.Conn(t.Context())
 	require.NoError(t, err)
 	waiter := make(chan error, 1)
 	go func() { waiter <- s.exec(t.Context(), "SELECT 1") }()
-	halfopen.Of(s.work).Report(halfopen.Instant)
+	backend.Of(s.work).Monitor().Report(halfopen.Instant)
 	_, err = backfill.ExecContext(t.Context(), fmt.Sprintf(
 		"DO $$ BEGIN FOR i IN 1..100 LOOP PERFORM pg_sleep(%f); COMMIT; END LOOP; END $$", halfopen.Interval.Seconds()/10))
 	require.NoError(t, err)
-	require.NoError(t, halfopen.Of(s.work).Err())
+	require.NoError(t, backend.Of(s.work).Monitor().Err())
 	require.NoError(t, joined.Commit())
 	require.NoError(t, backfill.Close())
 	require.NoError(t, receive(t, waiter))
@@ -41,7 +41,7 @@ func TestA25_PoolWithoutAUsableConnectionFailsReadiness(t *testing.T) {
 	r, err := router.New(router.Config{Inbox: s.inbox}, nil)
 	require.NoError(t, err)
 	run(t, r)
-	stuck, err := connpool.StandardPool(s.work).Conn(t.Context())
+	stuck, err := backend.Of(s.work).StandardPool().Conn(t.Context())
 	require.NoError(t, err)
 	awaitNotReady(t, r, "the pool has no free connection")
 	require.NoError(t, stuck.Close())

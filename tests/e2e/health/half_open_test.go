@@ -14,7 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -243,7 +243,7 @@ func TestA19_CancellationInterruptsAHalfOpenConnection(t *testing.T) {
 func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
 	t.Parallel()
 	s := newService(t, "pq", 2)
-	db := connpool.StandardPool(s.work)
+	db := backend.Of(s.work).StandardPool()
 	require.NoError(t, s.look(t.Context()))
 	require.NoError(t, s.work.Do(t.Context(), s.look)) // prepares it on the other connection
 	s.proxy.abandon(true)

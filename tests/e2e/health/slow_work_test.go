@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -53,7 +54,7 @@ func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 			running.Go(func() {
 				assert.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 					began <- struct{}{}
-					defer func() { assert.NoError(t, halfopen.Of(s.work).Err()) }()
+					defer func() { assert.NoError(t, backend.Of(s.work).Monitor().Err()) }()
 					return work(ctx)
 				}))
 			})

@@ -1,0 +1,47 @@
+package uow
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+)
+
+type backendHandle = backend.Handle[internalAPI]
+
+// internalAPI is the result of [backend.Of] for a unit of work, which must not be nil or a zero value.
+type internalAPI struct{ work *UnitOfWork }
+
+// Beginner returns the driver adapter.
+func (a internalAPI) Beginner() Beginner { return a.work.beginner }
+
+// AmbientRouter returns a router for the calls of an ambient database on the pool.
+func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router { return a.work.router(o) }
+
+// StandardPool returns the database/sql pool, or nil if the unit of work has another driver.
+func (a internalAPI) StandardPool() *sql.DB {
+	std, _ := a.work.beginner.(stdBeginner)
+	return std.db
+}
+
+// Monitor returns the pool's monitor of half-open connections, or nil if it has none.
+func (a internalAPI) Monitor() *halfopen.Monitor {
+	if monitored, ok := a.work.beginner.(halfopen.Monitored); ok {
+		return monitored.Monitor()
+	}
+	return nil
+}
+
+// InspectSocket returns an error if the driver has changed so that its socket cannot be found.
+func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
+	if std, _ := a.work.beginner.(stdBeginner); std.pool != nil {
+		_ = std.pool.use(ctx, func(conn *watchedConn) error {
+			_, unreadable = introspect.Socket(conn.native)
+			return nil
+		})
+	}
+	return unreadable
+}
