@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
@@ -46,6 +47,8 @@ type Source interface {
 // published in parallel. Any number of forwarders can share an outbox. They skip the topics that
 // [Store.Pause] has paused. A Forwarder is safe for concurrent use.
 type Forwarder struct {
+	forwarderHandle
+
 	source   Source
 	deliver  Deliver
 	each     EachPublisher // nil unless the publisher implements EachPublisher
@@ -62,6 +65,18 @@ type Forwarder struct {
 	refill          refill
 	optionalWorkers int // see [ForwarderConfig.chooseWorkers]
 }
+
+type forwarderHandle = backend.Handle[forwarderAPI]
+
+// forwarderAPI is the result of [backend.Of] for a forwarder, which must not be nil or a zero value.
+type forwarderAPI struct{ forwarder *Forwarder }
+
+// RunInRouter is like [Forwarder.Run], but writes no heartbeat, because the router's heartbeat covers
+// its forwarders.
+func (a forwarderAPI) RunInRouter(ctx context.Context) error { return a.forwarder.run(ctx, false) }
+
+// Outage returns the last publish error if the forwarder considers its broker unavailable, and otherwise nil.
+func (a forwarderAPI) Outage() error { return a.forwarder.outageError() }
 
 // ErrRunning is returned by [Forwarder.Run] if the forwarder is already running.
 var ErrRunning = errors.New("outboxstore: the forwarder is already running")
@@ -127,6 +142,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: telemetry.NewTracer(of.span, of.kind),
 		breakers: outage.NewBreakers(cfg.outage()), paused: newPausedTopics(cfg), refill: refillOf(of, cfg.Batch),
 	}
+	f.forwarderHandle = backend.New(forwarderAPI{f})
 	f.metrics.Announce(of.consumer)
 	return f
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/health"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
@@ -201,10 +200,6 @@ func (s *session) resolveOverdueSuspects() {
 			return
 		}
 	}
-}
-
-func init() {
-	health.ForwarderOutage = func(f any) error { return f.(*Forwarder).outageError() }
 }
 
 // outageError returns the last publish error during an outage, and otherwise nil.

@@ -31,10 +31,6 @@ import (
 // Run can be called again after it has returned. A concurrent call returns [ErrRunning].
 func (f *Forwarder) Run(ctx context.Context) error { return f.run(ctx, true) }
 
-func init() {
-	activity.RunInRouter = func(ctx context.Context, f any) error { return f.(*Forwarder).run(ctx, false) }
-}
-
 // run implements Run. standalone is false if a router's heartbeat covers the forwarder.
 func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	if err := f.validate(); err != nil {

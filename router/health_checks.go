@@ -156,7 +156,7 @@ func outboxPinger(publisher message.Publisher, forwarder *outboxstore.Forwarder)
 
 type forwarderPinger struct{ forwarder *outboxstore.Forwarder }
 
-func (p forwarderPinger) Ping(context.Context) error { return health.ForwarderOutage(p.forwarder) }
+func (p forwarderPinger) Ping(context.Context) error { return backend.Of(p.forwarder).Outage() }
 
 // checkWritable returns an error if the database rejects or blocks the router's writes. The previous result
 // applies until a slow check ends. A busy pool alone must not fail readiness.

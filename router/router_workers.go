@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
@@ -207,5 +208,5 @@ func forwarderLoop(ctx context.Context, f *outboxstore.Forwarder) func(context.C
 	if driver := testhook.In[testhook.Driver](ctx); driver != nil {
 		return driver.Adopt(ctx, testhook.OutboxQueue, f.RunOnce)
 	}
-	return func(ctx context.Context) error { return activity.RunInRouter(ctx, f) }
+	return backend.Of(f).RunInRouter
 }

@@ -8,11 +8,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// RunInRouter is like the Run method of an *outboxstore.Forwarder, but writes no heartbeat, because
-// the router's heartbeat covers its forwarders. Package outboxstore sets it, which keeps it out of
-// its public API.
-var RunInRouter func(ctx context.Context, forwarder any) error
-
 // StartStandalone writes the heartbeats of a forwarder without a router, until stop is called. They
 // need migration 8, because a heartbeat without a report would describe a router.
 func StartStandalone(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
