@@ -105,6 +105,9 @@ type Attempts interface {
 
 // NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig, Application) Attempts. Package
 // middleware sets it for package router, which keeps it out of the public API.
+//
+// Declaring that type here would be an import cycle, so package router asserts it once, when the program
+// starts. Package backend does not apply: middleware.Attempts returns a function, which cannot embed a handle.
 var NewAttempts any
 
 // Outer returns the stages outside the application's middlewares.
