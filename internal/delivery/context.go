@@ -3,11 +3,60 @@ package delivery
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
+
+// parentCache holds the properties of the parent context that every stage and statement reads. Each read would
+// otherwise pass through all contexts of the subscriber. The zero value caches nothing.
+type parentCache struct {
+	handlerName any
+	done        <-chan struct{} // the deadline is valid only if done is set
+	deadline    time.Time
+	hasDeadline bool
+}
+
+func cacheOf(ctx context.Context) parentCache {
+	c := parentCache{handlerName: ctx.Value(handlerNameKey), done: ctx.Done()}
+	c.deadline, c.hasDeadline = ctx.Deadline()
+	return c
+}
+
+// Deadline implements context.Context.
+func (d *Delivery) Deadline() (time.Time, bool) {
+	if d.parent.done == nil {
+		return d.Context.Deadline()
+	}
+	return d.parent.deadline, d.parent.hasDeadline
+}
+
+// Done implements context.Context.
+func (d *Delivery) Done() <-chan struct{} {
+	if d.parent.done == nil {
+		return d.Context.Done()
+	}
+	return d.parent.done
+}
+
+type deliveryKey struct{}
+
+// Value implements context.Context.
+func (d *Delivery) Value(key any) any {
+	if key == (deliveryKey{}) {
+		return d
+	}
+	if d.parent.handlerName != nil && key == handlerNameKey {
+		return d.parent.handlerName
+	}
+	value := d.Context.Value(key)
+	if value != nil && d.decorating.Load() && !IsRouterKey(key) && d.Subscription.Value(key) == nil {
+		d.transportRead.Store(true)
+	}
+	return value
+}
 
 type markKey struct{}
 

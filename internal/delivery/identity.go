@@ -1,0 +1,90 @@
+package delivery
+
+import (
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// Entry holds a message's IDs and key as they were before the application's middlewares ran.
+type Entry struct {
+	UUID string
+	// Key is the result of the application's MessageID and IdempotencyKey functions before its
+	// middlewares run.
+	Key inbox.Key
+	// ID is the ID under which the message's failures are recorded. It is Key.MessageID if a broker
+	// delivers the message, and the ID of the stored row if the inbox does.
+	ID string
+	// Set is true once [Delivery.Enter] has recorded the entry. Only middleware.Attempts does that,
+	// so Set stays false if that middleware is not used.
+	Set bool
+}
+
+// Enter records the identity of the message before the application's middlewares run.
+func (d *Delivery) Enter(entry Entry) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	entry.Set = true
+	d.entry, d.key, d.parts = entry, inbox.Key{}, nil
+}
+
+// Entry returns the identity recorded by Enter.
+func (d *Delivery) Entry() Entry {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.entry
+}
+
+// Confirm records the deduplication key that was computed after the application's middlewares ran.
+// A later call replaces that key only while its message ID equals the delivered ID. If a middleware
+// splits the message, the key of the first part with a new ID is therefore kept.
+func (d *Delivery) Confirm(key inbox.Key) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if key.Consumer != d.entry.Key.Consumer {
+		return
+	}
+	if d.parts == nil && d.key.Consumer != "" && d.key.MessageID != key.MessageID {
+		d.parts = []string{d.key.MessageID}
+	}
+	if d.parts != nil && d.parts[len(d.parts)-1] != key.MessageID {
+		d.parts = append(d.parts, key.MessageID)
+	}
+	if d.key.Consumer == "" || d.key.MessageID == d.entry.ID {
+		d.key = key
+	}
+}
+
+// Parts returns the message IDs that Confirm has received, or nil unless they differ.
+func (d *Delivery) Parts() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.Clone(d.parts)
+}
+
+// HasPartWithOwnID reports whether one of the Parts has the ID with which the message was delivered or stored.
+func (d *Delivery) HasPartWithOwnID() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.ContainsFunc(d.parts, func(id string) bool {
+		return id != "" && (id == d.entry.ID || id == d.entry.Key.MessageID || d.Stored != nil && id == d.Stored.DeliveredID)
+	})
+}
+
+// Confirmed returns the key recorded by Confirm, and whether there is one.
+func (d *Delivery) Confirmed() (inbox.Key, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.key, d.key.Consumer != ""
+}
+
+// IsFirst reports whether id equals the first ID passed to IsFirst during this delivery. If a
+// middleware splits a message into several, this identifies the first of them.
+func (d *Delivery) IsFirst(id string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.firstID == nil {
+		d.firstID = &id
+	}
+	return *d.firstID == id
+}
