@@ -165,11 +165,12 @@ bench: ## Benchmark the library against Watermill, River and hand-written code; 
 
 # The check runs in the workspace, so that it shares its builds with go vet, the linter and make test.
 .PHONY: api
-api: ## Check that a program written for an earlier release still compiles; part of verify
+api: ## Check that programs and modules written for an earlier release still compile; part of verify
 	@for released in tests/compat/testdata/api-*.zip; do \
 	  broken=$$(go run $(APIDIFF) -m -incompatible $$released $(LIBRARY) 2> >(grep -v '^Ignoring internal' >&2)) || exit 1; \
 	  if [ -n "$$broken" ]; then \
 	    printf '%s\n' "$$broken" "programs written for $$released no longer compile: keep the old name, deprecated, beside the new" >&2; exit 1; fi; done
+	go test -vet=off -count=1 -run '^TestModAPI' ./tests/internal/repository
 
 # govulncheck is pinned, but it downloads the current database from vuln.go.dev on each run.
 .PHONY: vuln

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
 // MessageKeyFromCtx returns the key of a message's record, which must not be modified. ok is false
@@ -33,11 +33,8 @@ func MessageTimestampFromCtx(ctx context.Context) (timestamp time.Time, ok bool)
 	return r.Timestamp, ok
 }
 
-func recordIn(ctx context.Context) (none introspect.Record, ok bool) {
-	if r := introspect.RecordIn(ctx); r != nil {
-		return *r, true
-	}
-	if r := introspect.WatermillRecord(ctx); r != nil {
+func recordIn(ctx context.Context) (none modapi.Record, ok bool) {
+	if r := modapi.RecordIn(ctx); r != nil {
 		return *r, true
 	}
 	return none, false

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -49,7 +49,7 @@ func (p *Publisher) classify(publications []publication) []error {
 		case outage() != nil:
 			err = outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outage()))
 		case errors.Is(err, context.DeadlineExceeded) && pub.partition.Load() != nil:
-			err = outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d, and the producer's quota: %w", delivery.ErrPartitionUnavailable, pub.partition.Load(), err))
+			err = outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d, and the producer's quota: %w", modapi.ErrPartitionUnavailable, pub.partition.Load(), err))
 		default:
 			err = outboxstore.Busy(err)
 		}

@@ -17,9 +17,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	internal "github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
@@ -147,7 +145,7 @@ type Subscriber struct {
 	options      optionValues
 }
 
-type self = internal.Described
+type self = modapi.Described
 
 type subscriptions struct {
 	mu      sync.Mutex
@@ -170,10 +168,10 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 		cfg.Unmarshaler = DefaultMarshaler{}
 	}
 	if logger == nil {
-		logger = logline.Unset{}
+		logger = modapi.UnsetLogger()
 	}
 	s := &Subscriber{cfg: cfg, logger: logger, options: options, open: &subscriptions{all: map[*subscription]bool{}}}
-	s.self = internal.Describe(s)
+	s.self = modapi.Describe(s)
 	return s, nil
 }
 
@@ -301,7 +299,7 @@ func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFli
 // Closing either subscriber closes both.
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized := *s
-	sized.self, sized.cfg.InFlight = internal.Describe(&sized), min(max(n, 1), maxInFlight)
+	sized.self, sized.cfg.InFlight = modapi.Describe(&sized), min(max(n, 1), maxInFlight)
 	sized.forBatches, sized.defaultLimit = false, false
 	return &sized
 }
@@ -317,5 +315,5 @@ func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 // Redelivered reports whether this process has delivered the message before. The router keeps such a
 // message out of shared transactions.
 func (*Subscriber) Redelivered(msg *message.Message) bool {
-	return delivery.ReceiptIn(msg.Context()).Nacked
+	return modapi.Nacked(msg.Context())
 }

@@ -3,8 +3,6 @@ package kafka
 import (
 	"context"
 	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 // nackDelay is the wait before a nacked message is delivered again. It grows with the number of waiting
@@ -120,7 +118,7 @@ func (q *subscription) redeliver(r *record) {
 	delay := nackDelay * time.Duration(1+(q.nacked.Add(1)-1)/int64(q.inFlight()))
 	defer q.nacked.Add(-1)
 	r.nacks++
-	if timeutil.Sleep(r.partition.ctx, delay) {
+	if sleep(r.partition.ctx, delay) {
 		q.scheduler.retry(r)
 	}
 }

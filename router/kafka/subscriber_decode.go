@@ -14,10 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
 // decode returns the record to schedule for fetched.
@@ -60,12 +57,12 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	r.Record, r.orderingKey = describe(fetched), string(fetched.Key)
 	msg, err := q.unmarshal(fetched)
 	if err != nil {
-		r.unreadable = &delivery.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
+		r.unreadable = &modapi.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
 		msg, _ = DefaultMarshaler{}.Unmarshal(cloneRecord(fetched))
 		msg.UUID = cmp.Or(msg.UUID, r.unreadable.Position)
 	}
 	if q.rules.KeyOf != nil {
-		msg.SetContext(introspect.WithRecord(q.ctx, r.Record))
+		msg.SetContext(modapi.WithRecord(q.ctx, r.Record))
 		r.orderingKey, r.keyed = q.rules.KeyOf(msg), err == nil
 	}
 	r.setMessage(msg)
@@ -100,12 +97,12 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 // setID gives msg the ID of its record, unless that would displace the fallback that the application's
 // MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
 func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
-	use := identity.UUIDNeeded
+	needed, replaced := true, false
 	if msg.UUID = recordID(r); q.rules.MessageID != nil {
-		msg.SetContext(introspect.WithRecord(q.ctx, describe(r)))
-		_, use = identity.Fallback(q.rules.MessageID, msg)
+		msg.SetContext(modapi.WithRecord(q.ctx, describe(r)))
+		needed, replaced = modapi.UUIDUse(q.rules.MessageID, msg)
 	}
-	if use == identity.UUIDReplaced {
+	if replaced {
 		msg.UUID = ""
 		return
 	}
@@ -113,15 +110,15 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
 	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
 	// Strict does not reject the record, because a reset of the offsets looks like a switch.
-	if use == identity.UUIDNeeded && q.switched.Load() && !q.switchReported.Swap(true) {
-		logIDsChanged.Log(logline.OrDefault(q.logger), errSwitched, q.fields())
+	if needed && q.switched.Load() && !q.switchReported.Swap(true) {
+		logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.fields())
 	}
 }
 
 var errSwitched = errors.New("the group has used another client before, or its offsets were reset")
 
-func describe(r *kgo.Record) introspect.Record {
-	return introspect.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
+func describe(r *kgo.Record) modapi.Record {
+	return modapi.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
 }
 
 // cloneRecord returns a deep copy. A fetched record refers to its whole fetch response, which a
@@ -150,7 +147,7 @@ func recordID(r *kgo.Record) string {
 	digest := sha256.New()
 	digest.Write(fmt.Appendf(nil, "%s %d %x ", r.Topic, r.Timestamp.UnixMilli(), r.Key))
 	digest.Write(r.Value)
-	return identity.DerivedUUID(r.Topic, r.Partition, r.Offset, [8]byte(digest.Sum(nil)))
+	return modapi.DerivedUUID(r.Topic, r.Partition, r.Offset, [8]byte(digest.Sum(nil)))
 }
 
 // original is an undecodable record without its value. Dead messages contain it, so its format must
@@ -173,7 +170,7 @@ func encodeOriginal(r *kgo.Record) string {
 	return string(encoded)
 }
 
-// decodeAgain implements transport.Decoder.
+// decodeAgain decodes an unreadable record from its value and the result of encodeOriginal.
 func (q *subscription) decodeAgain(payload []byte, encoded string) (*message.Message, error) {
 	var o original
 	if err := json.Unmarshal([]byte(encoded), &o); err != nil {

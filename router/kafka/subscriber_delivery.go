@@ -12,12 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
 // subscription delivers the records of one topic. Its [member] fetches them, and its [scheduler]
@@ -30,9 +25,9 @@ type subscription struct {
 	cancel context.CancelFunc
 
 	bootstrap
-	rules           transport.RecordRules
+	rules           modapi.RecordRules
 	keepsUnreadable bool // the router stores records that cannot be decoded
-	suspension      *transport.Suspension
+	suspension      modapi.Suspension
 
 	topicExisted    atomic.Bool // see topicRequest
 	withoutTopicIDs atomic.Bool // the broker is older than Kafka 3.1
@@ -53,13 +48,13 @@ type subscription struct {
 func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
 	q := &subscription{
 		Subscriber: s, topic: topic, out: make(chan *message.Message), unacked: make(chan sent), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
-		rules:      transport.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
-		suspension: &transport.Suspension{Safe: true, Requeue: func(msg *message.Message) { msg.Nack() }},
+		rules: modapi.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
 	}
-	q.keepsUnreadable = transport.OfferDecoder(ctx, q.decodeAgain)
-	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
+	q.keepsUnreadable = modapi.OfferDecoder(ctx, q.decodeAgain)
+	ctx, q.suspension = modapi.OfferSuspension(ctx)
+	q.ctx, q.cancel = context.WithCancel(ctx)
 	if s.cfg.InFlight == 0 || s.defaultLimit {
-		transport.ReportDefaultInFlight(ctx)
+		modapi.ReportDefaultInFlight(ctx)
 	}
 	return q
 }
@@ -80,11 +75,7 @@ func (q *subscription) topicRequest() kmsg.MetadataRequest {
 // run returns when the subscription has ended.
 func (q *subscription) run() {
 	defer close(q.out)
-	provider := q.cfg.MeterProvider
-	if provider == nil {
-		provider = transport.MeterProviderIn(q.ctx)
-	}
-	defer telemetry.ObserveLag(provider, q.cfg.ConsumerGroup, q.topic, func() map[int32]int64 { return q.member.Load().lag() })()
+	defer modapi.ObserveLag(q.ctx, q.cfg.MeterProvider, q.cfg.ConsumerGroup, q.topic, func() map[int32]int64 { return q.member.Load().lag() })()
 	if q.forBatches {
 		q.polled = make(chan sent, q.inFlight())
 		q.deliveries.Go(q.pollAcks)
@@ -109,7 +100,7 @@ func (q *subscription) run() {
 func (q *subscription) dispatch() {
 	for q.ctx.Err() == nil {
 		if q.suspension.Active() {
-			timeutil.Sleep(q.ctx, pauses.Tick)
+			sleep(q.ctx, modapi.SuspensionTick)
 		} else if r := q.scheduler.start(); r != nil {
 			q.deliver(r)
 		} else {
@@ -155,21 +146,19 @@ func (q *subscription) send(r *record) {
 
 // delivered is a message with the layers of its context. It is a field of slot, which saves allocations.
 type delivered struct {
-	msg     message.Message
-	record  introspect.RecordContext
-	receipt delivery.ReceiptContext
+	msg    message.Message
+	layers modapi.ContextLayers
 }
 
 // newMessage returns the message for r's current slot. It is a copy, because the handler may modify it before a nack.
 func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(r.partition.ctx)
 	d := &r.slot.delivered
-	d.record = introspect.RecordContext{Context: ctx, Record: r.Record}
-	d.receipt = delivery.ReceiptContext{Context: &d.record, Receipt: delivery.Receipt{
+	ctx = d.layers.Init(ctx, r.Record, modapi.Receipt{
 		Payload: r.payload, Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
 		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot, Arrived: r.arrived,
-	}}
-	d.msg = *message.NewMessageWithContext(&d.receipt, r.uuid, bytes.Clone(r.payload))
+	})
+	d.msg = *message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))
 	for _, e := range r.metadata {
 		d.msg.Metadata[e.key] = e.value
 	}

@@ -14,8 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
 const (
@@ -100,13 +98,13 @@ func (m *member) run() {
 	ctx, cancel := context.WithCancel(m.ctx)
 	var background sync.WaitGroup
 	background.Go(func() {
-		for timeutil.Sleep(ctx, commitInterval) {
+		for sleep(ctx, commitInterval) {
 			m.commit(ctx)
 		}
 	})
 	background.Go(func() {
 		_, _ = m.findTopic(ctx) // notes the topic's ID; monitor reports errors
-		for wait := commitInterval; timeutil.Sleep(ctx, wait); wait = monitorInterval {
+		for wait := commitInterval; sleep(ctx, wait); wait = monitorInterval {
 			m.monitor(ctx)
 		}
 	})

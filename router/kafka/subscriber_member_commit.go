@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
 const (
@@ -122,7 +122,7 @@ func (m *member) checkTopic(ctx context.Context) error {
 	}
 	if replaced {
 		m.deleted.Store(true)
-		logTopicDeleted.Log(logline.OrDefault(m.logger), errTopicReplaced, m.fields())
+		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicReplaced, m.fields())
 	}
 	return err
 }

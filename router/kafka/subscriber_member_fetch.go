@@ -11,9 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
 // fetch passes records to the scheduler until the subscription ends or the topic is deleted.
@@ -23,11 +21,11 @@ func (m *member) fetch() {
 		case m.suspension.Active():
 			m.client.PauseFetchTopics(m.topic)
 			for m.ctx.Err() == nil && m.suspension.Active() {
-				timeutil.Sleep(m.ctx, pauses.Tick)
+				sleep(m.ctx, modapi.SuspensionTick)
 			}
 			m.client.ResumeFetchTopics(m.topic)
 		case !m.scheduler.needsRecords():
-			timeutil.Sleep(m.ctx, pauses.Tick, m.scheduler.drained)
+			sleepOrWake(m.ctx, modapi.SuspensionTick, m.scheduler.drained)
 		case !m.poll():
 			return
 		}
@@ -41,7 +39,7 @@ type fetched struct {
 }
 
 func (m *member) poll() (exists bool) {
-	ctx, cancel := context.WithTimeout(m.ctx, pauses.Tick) // to notice a pause
+	ctx, cancel := context.WithTimeout(m.ctx, modapi.SuspensionTick) // to notice a pause
 	defer cancel()
 	var batches []fetched
 	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
@@ -49,7 +47,7 @@ func (m *member) poll() (exists bool) {
 			for _, p := range topic.Partitions {
 				if errors.Is(p.Err, kerr.UnknownTopicID) && m.isDeleted(cmp.Or(m.topicID, topic.TopicID)) {
 					m.client.AllowRebalance()
-					logTopicDeleted.Log(logline.OrDefault(m.logger), p.Err, m.fields())
+					logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), p.Err, m.fields())
 					return false
 				}
 				if topic.Topic != m.topic || errors.Is(p.Err, errBufferFull) { // timeouts and errors of the group have no topic
@@ -103,7 +101,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	}
 	switch {
 	case a == nil && errors.As(err, &truncated):
-		logOutOfRange.Log(logline.OrDefault(m.logger), err, m.fields().Add(watermill.LogFields{"partition": p.Partition}))
+		logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), err, m.fields().Add(watermill.LogFields{"partition": p.Partition}))
 		return nil
 	case a == nil:
 		return nil // monitor reports the errors of the whole topic
@@ -137,7 +135,7 @@ func (m *member) seekOldest(number int32, a *assignment) error {
 
 // seek reports that the broker lacks records, and continues at offset.
 func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
-	logOutOfRange.Log(logline.OrDefault(m.logger), cause, m.fields().Add(watermill.LogFields{
+	logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), cause, m.fields().Add(watermill.LogFields{
 		"partition": number, "offset": m.scheduler.position(a.partition).Offset, "resume_offset": offset,
 	}))
 	to := kgo.EpochOffset{Epoch: -1, Offset: offset}

@@ -9,9 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
 // A partition is not fetched while its unfinished records reach either limit. Finished records take no
@@ -33,7 +31,7 @@ type scheduler struct {
 	drained   chan struct{} // signals that needsRecords may return true
 
 	mu       sync.Mutex
-	keys     transport.KeyQueues[*record]
+	keys     modapi.KeyQueues[*record]
 	ready    oldestFirst // records that wait only for an in-flight slot
 	resuming []*slot     // deliveries that get the next free slots
 	running  int
@@ -61,11 +59,11 @@ type partition struct {
 
 // record is a decoded record from its arrival to its ack.
 type record struct {
-	introspect.Record
+	modapi.Record
 	uuid        string
 	payload     []byte
 	metadata    []entry
-	unreadable  *delivery.Unreadable
+	unreadable  *modapi.Unreadable
 	orderingKey string
 	keyed       bool // orderingKey comes from the router, for the decoded message
 	size        int
@@ -78,14 +76,14 @@ type record struct {
 	arrival      uint64
 	position     kgo.EpochOffset // fetching from here delivers the record again
 	older, newer *record         // see recordList
-	inKey        transport.KeyEntry[*record]
+	inKey        modapi.KeyEntry[*record]
 	slot         *slot // nil unless the record is delivered
 }
 
 // entry is an entry of a message's metadata.
 type entry struct{ key, value string }
 
-// slot implements [delivery.Slot] for one delivery of a record.
+// slot implements [modapi.Slot] for one delivery of a record.
 type slot struct {
 	*scheduler
 	record  *record
@@ -123,7 +121,7 @@ func (s *scheduler) needsRecords() bool {
 	return s.isLow()
 }
 
-// isLow keeps enough records waiting that a recent [delivery.Summary] usually answers their lookups.
+// isLow keeps enough records waiting that the library's recent delivery.Summary usually answers their lookups.
 func (s *scheduler) isLow() bool {
 	return len(s.ready) < 2*s.inFlight+pollRecords && s.bytes < maxBytes
 }
@@ -235,14 +233,14 @@ func (s *scheduler) retry(r *record) {
 	s.enqueue(r)
 }
 
-// Yield implements [delivery.Slot].
+// Yield implements [modapi.Slot].
 func (l *slot) Yield() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.release()
 }
 
-// Resume implements [delivery.Slot].
+// Resume implements [modapi.Slot].
 func (l *slot) Resume(ctx context.Context) bool {
 	select {
 	case <-l.request():
@@ -268,7 +266,7 @@ func (l *slot) request() (granted <-chan struct{}) {
 	return l.granted
 }
 
-// Stall implements [delivery.Slot].
+// Stall implements [modapi.Slot].
 func (l *slot) Stall() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

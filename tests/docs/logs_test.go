@@ -61,6 +61,9 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 				continue
 			}
 			level, ok := strings.CutPrefix(types.ExprString(literal.Type), "logline.")
+			if !ok {
+				level, ok = strings.CutPrefix(level, "modapi.Log") // the separate modules use these aliases
+			}
 			if !ok && (file.Name.Name != "logline" || level != "Risk") || level == "Policy" {
 				continue
 			}

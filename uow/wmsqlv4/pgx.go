@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -25,7 +25,7 @@ func native(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 	if own == nil {
 		return uow.Joined{}, false
 	}
-	tx := &lent{Tx: own, delivery: delivery.From(ctx)}
+	tx := &lent{Tx: own, delivery: modapi.DeliveryContext(ctx)}
 	return uow.Joined{
 		Tx: tx,
 		Abandon: func() error {

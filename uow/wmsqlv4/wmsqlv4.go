@@ -12,7 +12,7 @@ import (
 	wmsql "github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -51,7 +51,7 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 
 var _ uow.Joiner = Joiner
 
-var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
+var txKey = modapi.ContextKeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
 func provide(ctx context.Context) context.Context {
 	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {

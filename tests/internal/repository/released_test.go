@@ -13,7 +13,6 @@ import (
 
 // make api reads the whole workspace, so it would accept a package that moved to another module.
 func TestReleasedPackagesStayInTheLibraryModule(t *testing.T) {
-	const root, library = "../../..", "github.com/watermill-inbox/watermill-inbox/"
 	releases, err := filepath.Glob(root + "/tests/compat/testdata/api-*.zip")
 	require.NoError(t, err)
 	checked := 0

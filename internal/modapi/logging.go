@@ -1,0 +1,25 @@
+package modapi
+
+import (
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+)
+
+// A module declares its log lines in logs.go, as package [logline] describes.
+type (
+	// LogError is a line that is logged at error level.
+	LogError = logline.Error
+	// LogInfo is a line that is logged at info level.
+	LogInfo = logline.Info
+	// LogDebug is a line that is logged at debug level.
+	LogDebug = logline.Debug
+)
+
+// UnsetLogger returns the replacement for a nil logger. It discards a module's lines.
+func UnsetLogger() watermill.LoggerAdapter { return logline.Unset{} }
+
+// LoggerOrDefault returns logger, or slog's default logger in place of [UnsetLogger].
+func LoggerOrDefault(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+	return logline.OrDefault(logger)
+}

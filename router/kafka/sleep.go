@@ -1,0 +1,20 @@
+package kafka
+
+import (
+	"context"
+	"time"
+)
+
+// sleep waits for d, and reports whether it has elapsed. It returns early if ctx is canceled.
+func sleep(ctx context.Context, d time.Duration) bool { return sleepOrWake(ctx, d, nil) }
+
+// sleepOrWake is like sleep, but a signal on wake also ends it early.
+func sleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+	case <-wake:
+	}
+	return false
+}
