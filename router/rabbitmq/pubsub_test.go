@@ -16,6 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
+// The other tests that need a broker are in tests/e2e/amqp.
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+
 type suiteTest func(t *testing.T, tCtx tests.TestContext, open tests.PubSubConstructor)
 
 // Watermill's own suite for publishers and subscribers, test by test, because it skips what does not

@@ -2,6 +2,8 @@ package pgxuow_test
 
 import (
 	"context"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,23 +32,58 @@ func (f atCommit) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.Tr
 
 func (atCommit) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
 
+// lossyNetwork discards the server's responses while silent is set. cut closes its connections.
+type lossyNetwork struct {
+	silent atomic.Bool
+	up     context.Context
+	cut    context.CancelFunc
+}
+
+func newLossyNetwork(t *testing.T) *lossyNetwork {
+	up, cut := context.WithCancel(context.Background())
+	t.Cleanup(cut)
+	return &lossyNetwork{up: up, cut: cut}
+}
+
+func (n *lossyNetwork) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(n.up, func() { _ = conn.Close() })
+	return &lossyConn{conn, &n.silent}, nil
+}
+
+type lossyConn struct {
+	net.Conn
+	silent *atomic.Bool
+}
+
+func (c *lossyConn) Read(p []byte) (int, error) {
+	for {
+		if n, err := c.Conn.Read(p); err != nil || !c.silent.Load() {
+			return n, err
+		}
+	}
+}
+
 // A8, D5: a connection that goes silent during COMMIT is waited for until the caller's context has ended,
 // and a moment more, but not until the operating system gives it up.
 func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
-	for name, open := range map[string]func(t *testing.T, dsn string, commit atCommit) uow.Beginner{
-		"native": func(t *testing.T, dsn string, commit atCommit) uow.Beginner {
+	for name, open := range map[string]func(t *testing.T, dsn string, dial pgconn.DialFunc, commit atCommit) uow.Beginner{
+		"native": func(t *testing.T, dsn string, dial pgconn.DialFunc, commit atCommit) uow.Beginner {
 			config, err := pgxpool.ParseConfig(dsn)
 			require.NoError(t, err)
-			config.ConnConfig.Tracer = commit
+			config.ConnConfig.DialFunc, config.ConnConfig.Tracer = dial, commit
 			pool, err := pgxpool.NewWithConfig(t.Context(), config)
 			require.NoError(t, err)
 			t.Cleanup(pool.Close)
 			return pgxuow.Pool(pool)
 		},
-		"through database/sql": func(t *testing.T, dsn string, commit atCommit) uow.Beginner {
+		"through database/sql": func(t *testing.T, dsn string, dial pgconn.DialFunc, commit atCommit) uow.Beginner {
 			config, err := pgx.ParseConfig(dsn)
 			require.NoError(t, err)
-			config.Tracer = commit
+			config.DialFunc, config.Tracer = dial, commit
 			db := stdlib.OpenDB(*config)
 			t.Cleanup(func() { require.NoError(t, db.Close()) })
 			return uow.SQL(db)
@@ -54,15 +91,16 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			proxy, dsn := servicetest.NewURLProxy(t, servicetest.PostgresDSN(t))
+			dsn := servicetest.PostgresDSN(t)
+			network := newLossyNetwork(t)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			work := uow.New(open(t, dsn, atCommit(cancel)), dialect.Postgres)
+			work := uow.New(open(t, dsn, network.dial, atCommit(cancel)), dialect.Postgres)
 			result := make(chan error, 1)
 			go func() {
 				result <- work.Do(ctx, func(ctx context.Context) error {
 					err := stage(ctx, work, `SELECT 1`, new(int))
-					proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
+					network.silent.Store(true)
 					return err
 				})
 			}()
@@ -71,7 +109,7 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 				require.ErrorIs(t, err, uow.ErrOutcomeUnknown)
 			case <-time.After(time.Minute):
 				t.Error("the commit is still waited for")
-				proxy.Cut()
+				network.cut()
 				require.Error(t, <-result)
 			}
 		})

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
 const motoAccount = "123456789012"
@@ -29,7 +30,7 @@ func init() {
 	standard := transport{
 		start: func(t *testing.T) broker { return broker{address: servicetest.MotoURL(t)} },
 		startPrivate: func(t *testing.T) broker { // moto loses its queues in a restart
-			proxy, address := servicetest.NewURLProxy(t, servicetest.MotoURL(t))
+			proxy, address := proxytest.NewURL(t, servicetest.MotoURL(t))
 			return broker{address: address, stop: proxy.Cut, restart: func() { proxy.Restore(t) }}
 		},
 		publisher: func(address string, logger watermill.LoggerAdapter) (message.Publisher, error) {

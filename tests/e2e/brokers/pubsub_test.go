@@ -23,7 +23,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
 const pubSubProject = "test"
@@ -94,7 +94,7 @@ func startPstest(t *testing.T) broker {
 	f.Server = pstest.NewServerWithAddress("127.0.0.1:0",
 		pstest.ServerReactorOption{FuncName: "Acknowledge", Reactor: f}, pstest.ServerReactorOption{FuncName: "Publish", Reactor: f})
 	t.Cleanup(func() { assert.NoError(t, f.Close()) })
-	proxy, url := servicetest.NewURLProxy(t, "grpc://"+f.Addr)
+	proxy, url := proxytest.NewURL(t, "grpc://"+f.Addr)
 	address := strings.TrimPrefix(url, "grpc://")
 	fakePubSubs.Store(address, f)
 	t.Cleanup(func() { fakePubSubs.Delete(address) })

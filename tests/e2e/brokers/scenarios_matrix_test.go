@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
 // ackTimeout is short, so that the faults outlast it several times.
@@ -40,7 +40,7 @@ func TestA5_A19_C6_TransportsSurviveFaults(t *testing.T) {
 
 // databaseOutage disconnects two replicas from their database while they receive messages.
 func databaseOutage(s *service, _ broker) {
-	proxy, dsn := servicetest.NewURLProxy(s.t, s.dsn)
+	proxy, dsn := proxytest.NewURL(s.t, s.dsn)
 	s.dsn = dsn
 	s.config.Retry = router.Retry{Tries: 1, MaxAttempts: 1} // a single counted failure would make a message dead
 	s.start()

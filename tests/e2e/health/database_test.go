@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
@@ -117,7 +118,7 @@ func TestA25_OutageBehindABusyPool(t *testing.T) {
 	for name, pool := range postgresPools {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			proxy, through := servicetest.NewURLProxy(t, servicetest.PostgresDSN(t))
+			proxy, through := proxytest.NewURL(t, servicetest.PostgresDSN(t))
 			r, release := busyRouter(t, pool(t, through), dialect.Postgres)
 			require.NoError(t, r.Ready(t.Context()))
 

@@ -12,12 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
 func TestC15_FirstPublishWaitsForANewTopic(t *testing.T) {
@@ -69,7 +69,7 @@ func TestC15_SilentSeedsDoNotFailAPublish(t *testing.T) {
 func TestC15_PublisherOutlivesTheSeedThatItChose(t *testing.T) {
 	t.Parallel()
 	topic := kafkatest.NewFake(t, 1)
-	a, b := servicetest.NewProxy(t, topic.Brokers[0]), servicetest.NewProxy(t, topic.Brokers[0])
+	a, b := proxytest.New(t, topic.Brokers[0]), proxytest.New(t, topic.Brokers[0])
 	p := pubOpen(t, &kafkatest.Topic{Brokers: []string{a.Address(), b.Address()}}, kafka.PublisherConfig{Timeout: fixture.Timeout})
 	require.NoError(t, p.Ping(t.Context()))
 	a.Cut()

@@ -9,9 +9,9 @@ import (
 	"github.com/jmoiron/sqlx"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -25,7 +25,7 @@ type database struct {
 	other  *uow.UnitOfWork // for the stores of another process
 	tables []string
 	clear  func() error
-	proxy  *servicetest.Proxy // set for the engine "proxied postgres"
+	proxy  *proxytest.Proxy // set for the engine "proxied postgres"
 }
 
 // openDatabase borrows a database. It returns nil for the memory store.
@@ -35,7 +35,7 @@ func openDatabase(t *testing.T, engine string) *database {
 		return nil
 	case "proxied postgres":
 		direct := databases.Borrow(t, "postgres")
-		proxy, dsn := servicetest.NewURLProxy(t, direct.DSN)
+		proxy, dsn := proxytest.NewURL(t, direct.DSN)
 		proxied := databases.Open(t, "postgres", dsn)
 		proxied.Tables = direct.Tables
 		db := newDatabase(proxied)

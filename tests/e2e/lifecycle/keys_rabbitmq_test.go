@@ -13,13 +13,14 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
 // keyedRabbitMQ holds the connections that all sequences share. Each replica has its own proxy.
 type keyedRabbitMQ struct {
 	channel   *amqp.Channel
 	publisher message.Publisher
-	proxies   [2]*servicetest.Proxy
+	proxies   [2]*proxytest.Proxy
 	urls      [2]string
 }
 
@@ -34,7 +35,7 @@ func openKeyedRabbitMQ(t *testing.T) *keyedRabbitMQ {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.publisher.Close()) })
 	for i := range b.proxies {
-		b.proxies[i], b.urls[i] = servicetest.NewURLProxy(t, url)
+		b.proxies[i], b.urls[i] = proxytest.NewURL(t, url)
 	}
 	return b
 }

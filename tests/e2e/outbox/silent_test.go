@@ -12,9 +12,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
@@ -24,7 +24,7 @@ import (
 func TestC10_D5_ForwarderEndsOverASilentDatabase(t *testing.T) {
 	t.Parallel()
 	_, direct := fixture.OpenPostgresDSN(t)
-	proxy, dsn := servicetest.NewURLProxy(t, direct)
+	proxy, dsn := proxytest.NewURL(t, direct)
 	pool, err := pgxpool.New(t.Context(), dsn)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)

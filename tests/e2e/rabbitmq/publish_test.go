@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
 var quick = outboxstore.ForwarderConfig{
@@ -98,7 +99,7 @@ func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
 	for _, stream := range []string{"upstream", "downstream"} {
 		t.Run(stream, func(t *testing.T) {
 			url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-			proxy, through := servicetest.NewURLProxy(t, url)
+			proxy, through := proxytest.NewURL(t, url)
 			channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 			require.NoError(t, err)

@@ -77,7 +77,7 @@ var entries = []entry{
 	mysqlSuites("8.0.21"),
 	mysqlSuites("8.4"),
 	mysqlSuites("9"),
-	{name: "rabbitmq-4.2", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"router/rabbitmq", "router/rabbitmq/amqpv3"}},
+	{name: "rabbitmq-4.2", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"router/rabbitmq", "router/rabbitmq/amqpv3", "tests/e2e/amqp"}},
 	{name: "rabbitmq-4.2-e2e", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"tests/e2e/rabbitmq", "tests/e2e/cli"}, files: "rabbitmq/|cli/forward"},
 	{name: "rabbitmq-cluster", servers: []release{rabbitMQ, postgres("18")}, dirs: []string{"tests/e2e/matrix/rabbitmq"}, tagged: true},
 	{name: "mysql-clusters", servers: []release{mysql("8.4"), galera}, dirs: []string{"tests/e2e/matrix/mysql"}, tagged: true},

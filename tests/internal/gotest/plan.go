@@ -119,7 +119,7 @@ func selfContained(dir string) bool {
 
 // slowFirst lists the packages that start first, so that no core is idle at the end.
 var slowFirst = []string{
-	"tests/storetest", "router", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "tests/e2e/retries",
+	"tests/storetest", "router", "tests/e2e/amqp", "router/rabbitmq", "tests/e2e/faults/run", "tests/e2e/mysql", "tests/e2e/install", "tests/e2e/retries",
 	"tests/e2e/control", "tests/e2e/inbox", "tests/e2e/lifecycle", "tests/e2e/outbox", "console", "tests/e2e/cost", "tests/e2e/health", "uow/wmsqlv4",
 	"tests/e2e/postgres", "tests/e2e/rabbitmq", "tests/e2e/kafka", "tests/e2e/faults", "tests/e2e/cli", "tests/compat", "outboxstore", "tests/e2e/invisible",
 	"tests/docs", "migrate", "cmd/watermill-inbox", "examples/orders", "uow/pgxuow", "tests/e2e/wakeup", "middleware",

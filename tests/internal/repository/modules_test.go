@@ -54,3 +54,12 @@ func TestModAPIIsTheOnlyInternalImportOfModules(t *testing.T) {
 		}))
 	}
 }
+
+// An application inherits the requirements of a module, even those that only the module's tests need.
+func TestUsersDoNotInheritToxiproxy(t *testing.T) {
+	for _, dir := range append(importableModules(t), ".") {
+		for line := range strings.Lines(readGoMod(t, dir)) {
+			assert.NotRegexp(t, `toxiproxy|zerolog`, line, "%s/go.mod: move the test that needs this module to tests/e2e", dir)
+		}
+	}
+}

@@ -12,7 +12,7 @@ import (
 var verifying bool
 
 // VerifyTestMain runs a package's tests, removes the servers and templates that they share, and fails if a goroutine is left.
-// Those of a [Proxy] do not count: toxiproxy reads on from a client whose server is gone, and what it has read then waits
+// Those of a proxy do not count: toxiproxy reads on from a client whose server is gone, and what it has read then waits
 // for ever to be taken.
 func VerifyTestMain(m goleak.TestingM) {
 	verifying = true

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/proxy"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 )
 
 // The roles of processes: see role.go.

@@ -14,7 +14,7 @@ import (
 	_ "github.com/lib/pq"              // that of Postgres
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/proxy"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 

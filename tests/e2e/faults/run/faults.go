@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/proxy"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 )
 
 // faultKind is one way in which the world breaks. It begins, lasts and ends within do, which draws what it

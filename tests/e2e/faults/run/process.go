@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/proxy"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 )
 
 // member is one process of the crew. One that is killed, or that ends because a server is away as it

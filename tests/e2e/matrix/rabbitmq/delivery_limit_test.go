@@ -30,6 +30,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -209,8 +210,8 @@ func TestA19_A23_RestartAfterALongDatabaseOutage(t *testing.T) {
 	const messages = 10
 	b, log := billing{Batch: 100}, testlog.New()
 	db := b.setUp(t)
-	database, dsn := servicetest.NewURLProxy(t, b.DSN)
-	broker, url := servicetest.NewURLProxy(t, b.URL)
+	database, dsn := proxytest.NewURL(t, b.DSN)
+	broker, url := proxytest.NewURL(t, b.URL)
 	stop := billing{DSN: dsn, URL: url, Queue: b.Queue, Batch: b.Batch}.start(t, log, charge)
 	require.Eventually(t, func() bool { return log.Has("info", "Handler plan") }, limitDeadline, 10*time.Millisecond)
 	database.Cut()

@@ -1,0 +1,92 @@
+package amqp_test
+
+import (
+	"net"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// heartbeat is AMQP's frame for one.
+var heartbeat = []byte{8, 0, 0, 0, 0, 0, 0, 0xCE}
+
+// newDeaf stands before a broker and can make it one that is alive, as its heartbeats say, but hears nothing. RabbitMQ
+// is so to its publishers while an alarm of its memory or disk lasts.
+func newDeaf(t testing.TB, address string) (deaf *atomic.Bool, through string) {
+	u, err := url.Parse(address)
+	require.NoError(t, err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	deaf = new(atomic.Bool)
+	host := u.Host
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			serving.Go(func() { between(client, host, deaf) })
+		}
+	})
+	t.Cleanup(func() {
+		require.NoError(t, listener.Close())
+		serving.Wait()
+	})
+	u.Host = listener.Addr().String()
+	return deaf, u.String()
+}
+
+// between passes on what both say, until one of them has gone.
+func between(client net.Conn, host string, deaf *atomic.Bool) {
+	broker, err := net.Dial("tcp", host)
+	if err != nil {
+		_ = client.Close()
+		return
+	}
+	said, heard := listen(broker), listen(client)
+	beat := time.NewTicker(time.Millisecond)
+	defer beat.Stop()
+	for open := true; open && err == nil; {
+		var frames []byte
+		to := client
+		select {
+		case frames, open = <-said:
+		case frames, open = <-heard:
+			to = broker
+		case <-beat.C:
+			if deaf.Load() {
+				_, err = client.Write(heartbeat)
+			}
+			continue
+		}
+		if !deaf.Load() {
+			_, err = to.Write(frames)
+		}
+	}
+	for conn, rest := range map[net.Conn]<-chan []byte{client: heard, broker: said} {
+		_ = conn.Close()
+		for range rest { // lets its reader end
+		}
+	}
+}
+
+func listen(conn net.Conn) <-chan []byte {
+	frames := make(chan []byte)
+	go func() {
+		defer close(frames)
+		for {
+			buffer := make([]byte, 4096)
+			n, err := conn.Read(buffer)
+			if err != nil {
+				return
+			}
+			frames <- buffer[:n]
+		}
+	}()
+	return frames
+}

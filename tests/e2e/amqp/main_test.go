@@ -1,0 +1,93 @@
+// Package amqp_test tests the publisher and subscriber of package rabbitmq on a broker. It is outside the
+// library's module because it needs toxiproxy.
+package amqp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+)
+
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+
+const wait = 30 * time.Second
+
+// queueConfig is watermill-amqp's configuration for a queue that has the topic's name.
+func queueConfig(t testing.TB) wmamqp.Config {
+	return wmamqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
+}
+
+func newPublisher(t testing.TB, cfg rabbitmq.PublisherConfig) *rabbitmq.Publisher {
+	p, err := rabbitmq.NewPublisher(cfg, watermill.NopLogger{})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, p.Close()) })
+	return p
+}
+
+func newSubscriber(t testing.TB, cfg rabbitmq.SubscriberConfig) *rabbitmq.Subscriber {
+	s, err := rabbitmq.NewSubscriber(cfg, watermill.NopLogger{})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	return s
+}
+
+// topic is a name that nobody else has.
+func topic() string { return "test_" + strings.ToLower(watermill.NewULID()) }
+
+// bare is a channel of the driver's own.
+func bare(t testing.TB, url string) *amqp.Channel {
+	conn, err := amqp.Dial(url)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	channel, err := conn.Channel()
+	require.NoError(t, err)
+	return channel
+}
+
+// declare makes a queue for the length of the test.
+func declare(t testing.TB, channel *amqp.Channel, name string) {
+	_, err := channel.QueueDeclare(name, true, false, false, false, nil)
+	require.NoError(t, err)
+	t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
+}
+
+func ready(t testing.TB, channel *amqp.Channel, name string) int {
+	q, err := channel.QueueDeclarePassive(name, true, false, false, false, nil)
+	require.NoError(t, err)
+	return q.Messages
+}
+
+func receive[T any](t testing.TB, from <-chan T) T {
+	t.Helper()
+	select {
+	case v, open := <-from:
+		require.True(t, open, "closed")
+		return v
+	case <-time.After(wait):
+		require.FailNow(t, "nothing came")
+		panic("unreachable")
+	}
+}
+
+// published publishes until the broker has confirmed a message. A busy one may take longer than a short ConfirmTimeout.
+func published(t testing.TB, p *rabbitmq.Publisher, to string) {
+	t.Helper()
+	require.Eventually(t, func() bool { return p.Publish(to, message.NewMessage("m", nil)) == nil }, wait, time.Millisecond)
+}
+
+func messages(n int) (all []*message.Message) {
+	for i := range n {
+		all = append(all, message.NewMessage(fmt.Sprint("m", i), []byte("{}")))
+	}
+	return all
+}

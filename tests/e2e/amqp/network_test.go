@@ -1,0 +1,119 @@
+package amqp_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
+)
+
+// C6, C5: a connection that is cut is nobody's fault, before the broker has the message and after;
+// the publisher connects again by itself.
+func TestC6_ConnectionCut(t *testing.T) {
+	url := servicetest.AMQPURL(t)
+	for name, test := range map[string]struct {
+		stream string // what is lost: the message, or its confirmation
+		has    int    // how many messages the broker has afterwards
+	}{"before the broker has it": {"upstream", 0}, "before its confirmation": {"downstream", 1}} {
+		t.Run(name, func(t *testing.T) {
+			proxy, through := proxytest.NewURL(t, url)
+			channel, queue := bare(t, url), topic()
+			declare(t, channel, queue)
+			p := newPublisher(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through)})
+			require.NoError(t, p.Publish(queue, message.NewMessage("first", nil)))
+
+			proxy.Hurt(t, "timeout", test.stream, map[string]any{"timeout": 0}) // swallows everything
+			result := make(chan error, 1)
+			go func() { result <- p.Publish(queue, message.NewMessage("second", nil)) }()
+			if test.has > 0 {
+				require.Eventually(t, func() bool { return ready(t, channel, queue) == 2 }, wait, time.Millisecond)
+			}
+			select {
+			case err := <-result:
+				require.Fail(t, "it was not confirmed", "%v", err)
+			case <-time.After(20 * time.Millisecond): // it waits
+			}
+			proxy.Cut()
+			requireUnavailable(t, receive(t, result), rabbitmq.ErrConnection)
+			requireUnavailable(t, p.Publish(queue, message.NewMessage("third", nil)), rabbitmq.ErrConnection)
+			require.Equal(t, 1+test.has, ready(t, channel, queue))
+
+			proxy.Heal()
+			proxy.Restore(t)
+			require.Eventually(t, func() bool { return p.Publish(queue, message.NewMessage("second", nil)) == nil }, wait, 10*time.Millisecond)
+			require.Equal(t, 2+test.has, ready(t, channel, queue), "published again under the same id")
+		})
+	}
+}
+
+// C6: a broker that does not answer within ConfirmTimeout may have the message.
+func TestC6_NoConfirmationInTime(t *testing.T) {
+	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
+	p := newPublisher(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through), ConfirmTimeout: time.Second, AllowUnroutable: true})
+	published(t, p, "nowhere")
+	proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
+	requireUnavailable(t, p.Publish("nowhere", message.NewMessage("second", nil)), rabbitmq.ErrUnconfirmed)
+	proxy.Cut() // Close must not wait for an answer
+}
+
+// C6: a broker that is short of memory blocks its publishers. That is an outage; consumers go on, and
+// so do publishers when the alarm is over.
+func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
+	server := servicetest.SharedRabbitMQ(t)
+	cfg := wmamqp.NewDurableQueueConfig(server.URL)
+	channel, queue := bare(t, server.URL), topic()
+	declare(t, channel, queue)
+	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: 5 * time.Second})
+	published(t, p, queue)
+
+	end := alarm(t, server)
+	require.Eventually(t, func() bool {
+		// RabbitMQ says that it has blocked a connection when that publishes the next time.
+		err := p.Publish(queue, message.NewMessage("m", nil))
+		if err != nil {
+			require.ErrorIs(t, err, outboxstore.ErrUnavailable)
+		}
+		return errors.Is(err, rabbitmq.ErrBlocked)
+	}, wait, time.Millisecond)
+	require.ErrorIs(t, p.Ping(t.Context()), rabbitmq.ErrBlocked)
+
+	end()
+	require.Eventually(t, func() bool { return p.Ping(t.Context()) == nil }, wait, 10*time.Millisecond)
+	published(t, p, queue)
+}
+
+// alarm makes the broker short of memory until the function that it returns is called, or the test ends.
+func alarm(t *testing.T, server *services.Server) (end func()) {
+	t.Helper()
+	var once sync.Once // OnceFunc would make a panic of a failure
+	end = func() { once.Do(func() { ctl(t, server, "set_vm_memory_high_watermark", "0.6") }) }
+	t.Cleanup(end)
+	ctl(t, server, "set_vm_memory_high_watermark", "0")
+	return end
+}
+
+// addUser adds a user to the broker until the test ends, and gives the broker's address for it.
+func addUser(t *testing.T, server *services.Server, name string) (url string) {
+	t.Helper()
+	ctl(t, server, "add_user", name, "word")
+	t.Cleanup(func() { ctl(t, server, "delete_user", name) })
+	return "amqp://" + name + ":word" + server.URL[strings.LastIndex(server.URL, "@"):]
+}
+
+func ctl(t *testing.T, server *services.Server, arguments ...string) {
+	t.Helper()
+	out, err := server.Ctl(context.WithoutCancel(t.Context()), arguments...) // also when the test is over
+	require.NoError(t, err, "%s", out)
+}

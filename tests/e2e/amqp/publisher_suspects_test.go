@@ -1,0 +1,226 @@
+package amqp_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
+)
+
+// hold keeps the broker's answers back until the proxy heals.
+func hold(t *testing.T, proxy *proxytest.Proxy) {
+	proxy.Hurt(t, "latency", "downstream", map[string]any{"latency": 600_000})
+}
+
+// tapped is a publisher that shows what it has sent.
+type tapped struct {
+	*rabbitmq.Publisher
+	mu   sync.Mutex
+	sent bytes.Buffer
+}
+
+func newTapped(t *testing.T, cfg rabbitmq.PublisherConfig) *tapped {
+	p := &tapped{}
+	cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+		conn, err := net.Dial(network, address)
+		return tap{conn, p}, err
+	}}
+	p.Publisher = newPublisher(t, cfg)
+	return p
+}
+
+type tap struct {
+	net.Conn
+	of *tapped
+}
+
+func (c tap) Write(data []byte) (int, error) {
+	n, err := c.Conn.Write(data)
+	c.of.mu.Lock()
+	defer c.of.mu.Unlock()
+	c.of.sent.Write(data[:n])
+	return n, err
+}
+
+// underWay publishes a message whose answer is held back, and returns when it is sent.
+func (p *tapped) underWay(t *testing.T, ctx context.Context, to, id string) (result chan error) {
+	result = make(chan error, 1)
+	mark := []byte(watermill.NewULID())
+	go func() { result <- p.Publish(to, message.NewMessageWithContext(ctx, id, mark)) }()
+	require.Eventually(t, func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return bytes.Contains(p.sent.Bytes(), mark)
+	}, wait, time.Millisecond)
+	require.Empty(t, result, "the answer was held back")
+	return result
+}
+
+// unawaited publishes a message whose answer is held back, and stops waiting for it.
+func (p *tapped) unawaited(t *testing.T, to, id string) {
+	ctx, cancel := context.WithCancel(t.Context())
+	result := p.underWay(t, ctx, to, id)
+	cancel()
+	requireUnavailable(t, receive(t, result), rabbitmq.ErrUnconfirmed)
+}
+
+// C6, C5: returns of messages that nobody waits for any more neither hold up the answers for others,
+// nor make an unroutable message pass for published.
+func TestC6_LateReturnsHurtNobody(t *testing.T) {
+	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
+	p := newTapped(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through), MaxInFlight: 1})
+	requireRejected(t, p.Publish("nowhere", message.NewMessage("first", nil)), rabbitmq.ErrUnroutable)
+	hold(t, proxy)
+	for i := range 3 {
+		p.unawaited(t, "nowhere", fmt.Sprint("late", i))
+	}
+	proxy.Heal()
+	for i := range 3 {
+		requireRejected(t, p.Publish("nowhere", message.NewMessage(fmt.Sprint("after", i), nil)), rabbitmq.ErrUnroutable)
+	}
+}
+
+// C6: a message over which the broker ends the connection is no outage, which would stop the others again and again.
+func TestC6_MessageThatEndsTheConnection(t *testing.T) {
+	cfg := queueConfig(t)
+	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	declare(t, channel, name)
+	cfg.Marshaler = wmamqp.DefaultMarshaler{PostprocessPublishing: func(p amqp.Publishing) amqp.Publishing {
+		if string(p.Body) == "bad" {
+			p.Headers["x"] = math.NaN()
+		}
+		return p
+	}}
+	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+	published(t, p, name)
+	err := p.Publish(name, message.NewMessage("bad", []byte("bad")))
+	require.ErrorIs(t, err, rabbitmq.ErrConnection)
+	require.NotErrorIs(t, err, outboxstore.ErrUnavailable)
+	require.NotErrorIs(t, err, outboxstore.ErrRejected, "the broker may be at fault")
+	published(t, p, name)
+}
+
+// C6: a message is not rejected because of one whose caller no longer waits.
+func TestC6_AbandonedGuiltyMessage(t *testing.T) {
+	url := servicetest.AMQPURL(t)
+	proxy, through := proxytest.NewURL(t, url)
+	channel, name := bare(t, url), topic()
+	declare(t, channel, name)
+	cfg := wmamqp.NewDurableQueueConfig(through)
+	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
+	p := newTapped(t, rabbitmq.PublisherConfig{Config: cfg})
+	require.NoError(t, p.Publish(name, message.NewMessage("first", nil)))
+	hold(t, proxy)
+	p.unawaited(t, name, "forged")
+	other := p.underWay(t, t.Context(), name, "other")
+	proxy.Heal()
+	requireUnavailable(t, receive(t, other), rabbitmq.ErrConnection)
+	require.NoError(t, p.Publish(name, message.NewMessage("other", nil)))
+}
+
+// C6: what a user may not write to one routing key of a topic exchange is not held against
+// messages with another.
+func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
+	server := servicetest.SharedRabbitMQ(t)
+	url := addUser(t, server, "writer")
+	ctl(t, server, "set_permissions", "writer", ".*", ".*", ".*")
+	ctl(t, server, "set_topic_permissions", "writer", "amq.topic", "^good", ".*")
+	channel, name := bare(t, server.URL), topic()
+	declare(t, channel, name)
+	require.NoError(t, channel.QueueBind(name, "#", "amq.topic", false, nil))
+	proxy, through := proxytest.NewURL(t, url)
+	cfg := wmamqp.NewDurablePubSubConfig(through, nil)
+	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+	cfg.Exchange.GenerateName = func(string) string { return "amq.topic" }
+	cfg.Publish.GenerateRoutingKey = func(topic string) string { return topic }
+	p := newTapped(t, rabbitmq.PublisherConfig{Config: cfg})
+	require.NoError(t, p.Publish("good", message.NewMessage("first", nil)))
+	hold(t, proxy)
+	bad, good := p.underWay(t, t.Context(), "bad", "m"), p.underWay(t, t.Context(), "good", "m")
+	proxy.Heal()
+	requireRejected(t, receive(t, bad), rabbitmq.ErrRefused)
+	requireUnavailable(t, receive(t, good), rabbitmq.ErrConnection)
+}
+
+// C6: the message is found whose refusal does not name it however many others are published all the time.
+func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
+	cfg := queueConfig(t)
+	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	declare(t, channel, name)
+	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
+	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	var sent, rejected atomic.Int64
+	for i := range 32 {
+		all.Go(func() {
+			for n := 0; ctx.Err() == nil; n++ {
+				switch err := p.Publish(name, message.NewMessage(fmt.Sprint(i, "-", n), nil)); {
+				case err == nil:
+					sent.Add(1)
+				case errors.Is(err, outboxstore.ErrRejected):
+					rejected.Add(1)
+				}
+			}
+		})
+	}
+	var err error
+	for range 5 {
+		if err = p.Publish(name, message.NewMessage("forged", nil)); errors.Is(err, outboxstore.ErrRejected) {
+			break
+		}
+		before := sent.Load() // it comes again after many others, as a row does
+		require.Eventually(t, func() bool { return sent.Load() > before+500 }, wait, time.Millisecond)
+	}
+	cancel()
+	all.Wait()
+	requireRejected(t, err, rabbitmq.ErrRefused)
+	require.Zero(t, rejected.Load())
+}
+
+// C6, D5: a broker that is frozen holds up neither a publication nor Close until heartbeats tell,
+// also where a channel is to be opened or an exchange declared.
+func TestC6_FrozenBroker(t *testing.T) {
+	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
+	cfg := wmamqp.NewDurablePubSubConfig(through, nil)
+	cfg.Connection.AmqpConfig = &amqp.Config{Heartbeat: time.Hour}
+	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: time.Second, AllowUnroutable: true}, nil)
+	require.NoError(t, err)
+	exchange, channel := topic(), bare(t, servicetest.AMQPURL(t))
+	t.Cleanup(func() { _ = channel.ExchangeDelete(exchange, false, false) })
+	published(t, p, exchange)
+	proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
+	result := make(chan error, 2)
+	go func() { result <- p.Publish(topic(), message.NewMessage("m", nil)) }()
+	requireUnavailable(t, receive(t, result), rabbitmq.ErrConnection)
+	go func() { result <- p.Close() }()
+	require.NoError(t, receive(t, result))
+}
+
+// D6: no part of a password is in an error, also where the address cannot be read because of it.
+func TestD6_PasswordsThatAreNotEscaped(t *testing.T) {
+	for _, special := range []string{"#", "/", "?", "%zz", " "} {
+		cfg := wmamqp.NewDurableQueueConfig("amqp://user:sec" + special + "ret@127.0.0.1:1/")
+		_, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, nil)
+		require.ErrorContains(t, err, "percent-encode")
+		require.NotContains(t, err.Error(), "sec")
+		require.NotContains(t, err.Error(), "%zz")
+	}
+}

@@ -1,0 +1,127 @@
+package amqp_test
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+)
+
+func requireRejected(t *testing.T, err, is error) {
+	t.Helper()
+	require.ErrorIs(t, err, outboxstore.ErrRejected)
+	require.NotErrorIs(t, err, outboxstore.ErrUnavailable)
+	require.ErrorIs(t, err, is)
+}
+
+func requireUnavailable(t *testing.T, err, is error) {
+	t.Helper()
+	require.ErrorIs(t, err, outboxstore.ErrUnavailable)
+	require.NotErrorIs(t, err, outboxstore.ErrRejected)
+	require.ErrorIs(t, err, is)
+}
+
+// C5: when Publish returns nil the broker has the message, whole, persistent and in order.
+func TestC5_PublishedMessagesAreInTheQueue(t *testing.T) {
+	cfg := queueConfig(t)
+	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	declare(t, channel, name)
+	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, MaxInFlight: 7})
+	require.NoError(t, p.Publish(name))
+	require.NoError(t, p.Publish(name, messages(100)...))
+	require.Equal(t, 100, ready(t, channel, name))
+	for i := range 100 {
+		d, found, err := channel.Get(name, true)
+		require.NoError(t, err)
+		require.True(t, found)
+		require.Equal(t, fmt.Sprint("m", i), d.MessageId)
+		require.Equal(t, amqp.Persistent, d.DeliveryMode)
+		require.Equal(t, []byte("{}"), d.Body)
+	}
+}
+
+// C5: many callers at once, also with the same message, share one channel.
+func TestC5_ConcurrentCallers(t *testing.T) {
+	cfg := queueConfig(t)
+	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	declare(t, channel, name)
+	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, MaxInFlight: 10})
+	errs := make(chan error, 50)
+	for range cap(errs) {
+		go func() { errs <- p.Publish(name, messages(20)...) }()
+	}
+	for range cap(errs) {
+		require.NoError(t, receive(t, errs))
+	}
+	require.Equal(t, 20*cap(errs), ready(t, channel, name))
+}
+
+// C5: of several messages each has its own result.
+func TestC5_PartialSuccess(t *testing.T) {
+	cfg := queueConfig(t)
+	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	declare(t, channel, name)
+	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+	batch := messages(5)
+	batch[1].Metadata.Set(rabbitmq.MetadataPriority, "high")
+	batch[3].Metadata.Set(rabbitmq.MetadataTimestamp, "late")
+	var failed rabbitmq.PublishError
+	require.ErrorAs(t, p.Publish(name, batch...), &failed)
+	require.Len(t, failed, 2)
+	requireRejected(t, failed[1], rabbitmq.ErrInvalid)
+	requireRejected(t, failed[3], rabbitmq.ErrInvalid)
+	require.ErrorContains(t, failed, "2 messages failed, the first at index 1")
+	require.Equal(t, 3, ready(t, channel, name))
+}
+
+// D5: Close waits, may come twice and at any time; afterwards nothing is taken.
+func TestD5_PublisherCloses(t *testing.T) {
+	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queueConfig(t)}, nil)
+	require.NoError(t, err)
+	var all sync.WaitGroup
+	for range 10 {
+		all.Go(func() {
+			for p.Publish("nowhere", message.NewMessage("m", nil)) != nil {
+				if errors.Is(p.Publish("nowhere", message.NewMessage("m", nil)), rabbitmq.ErrClosed) {
+					return
+				}
+			}
+		})
+	}
+	for range 3 {
+		all.Go(func() { require.NoError(t, p.Close()) })
+	}
+	all.Wait()
+	requireUnavailable(t, p.Publish("nowhere", message.NewMessage("m", nil)), rabbitmq.ErrClosed)
+	require.Equal(t, "rabbitmq.Publisher", p.String())
+}
+
+// D4: every fault of the configuration at once, each with its field; nothing is opened.
+func TestD4_ConfigurationFaults(t *testing.T) {
+	_, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{
+		Config:         wmamqp.Config{Publish: wmamqp.PublishConfig{Transactional: true, Immediate: true}},
+		ConfirmTimeout: -1, MaxInFlight: 65536,
+	}, nil)
+	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Publish.GenerateRoutingKey", "Publish.Transactional", "Publish.Immediate",
+		"ConfirmTimeout must be at least 1ms, got -1ns", "MaxInFlight must be between 1 and 65535, got 65536"} {
+		require.ErrorContains(t, err, fault)
+	}
+	_, err = rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{
+		InFlight: -1, CloseTimeout: -time.Second, Config: wmamqp.Config{Connection: wmamqp.ConnectionConfig{
+			Reconnect: &wmamqp.ReconnectConfig{}, AmqpConfig: &amqp.Config{Recovery: &amqp.Recovery{}},
+		}},
+	}, watermill.NopLogger{})
+	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Queue.GenerateName", "InFlight must be between 1 and 65535, got -1", "CloseTimeout must not be negative, got -1s", "Connection.Reconnect", "Connection.AmqpConfig.Recovery"} {
+		require.ErrorContains(t, err, fault)
+	}
+}

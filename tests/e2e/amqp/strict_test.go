@@ -1,0 +1,161 @@
+package amqp_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func strictRouter(t *testing.T, accepted ...string) *router.Router {
+	r, err := router.New(router.Config{
+		Inbox: inboxstore.NewMemory(uow.NewMemory()), Strict: true, AcceptWarnings: accepted,
+		Accepted: inboxstore.SubscriberConfig{Poll: 10 * time.Millisecond}, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}},
+	}, nil)
+	require.NoError(t, err)
+	return r
+}
+
+var unprotected = router.SubscriberConfig{EnableInbox: router.Off}
+
+// startupError returns the error of a failed startup, or nil after it has started and stopped r.
+func startupError(t *testing.T, r *router.Router) error {
+	stopped := make(chan error, 1)
+	go func() { stopped <- r.Run(t.Context()) }()
+	select {
+	case err := <-stopped:
+		require.Error(t, err)
+		return err
+	case <-r.Running():
+		require.NoError(t, r.Close())
+		return receive(t, stopped)
+	}
+}
+
+// quorumConfig describes an existing queue as a quorum queue without a delivery limit.
+func quorumConfig(t *testing.T) (cfg rabbitmq.SubscriberConfig, queue string) {
+	cfg, queue = rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()
+	declare(t, bare(t, cfg.Connection.AmqpURI), queue)
+	cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, amqp.Table{"x-queue-type": "quorum"}
+	return cfg, queue
+}
+
+func ignore(*message.Message) error { return nil }
+
+func TestA27_DefaultDeliveryLimitNeedsTheInbox(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg       router.SubscriberConfig
+		protected bool
+	}{
+		"inbox":              {protected: true},
+		"inbox off":          {cfg: unprotected},
+		"no stored messages": {cfg: router.SubscriberConfig{EnableAccepted: router.Off}},
+	} {
+		for _, embedded := range []bool{false, true} {
+			cfg, queue := quorumConfig(t)
+			r, s := strictRouter(t, "inbox_off_for_broker", "retry_pauses_ignored"), message.Subscriber(newSubscriber(t, cfg))
+			if !c.protected {
+				s = router.Configure(s, c.cfg)
+			}
+			if embedded {
+				addCommandHandler(t, r, queue, s, ignore)
+			} else {
+				r.AddConsumerHandler("mail", queue, s, ignore)
+			}
+			if err := startupError(t, r); c.protected {
+				require.NoError(t, err, name)
+			} else {
+				require.ErrorContains(t, err, "rabbitmq_default_delivery_limit", name)
+			}
+		}
+	}
+}
+
+func TestSubscriberAcceptsAWarningAboutItsQueue(t *testing.T) {
+	accepts := router.SubscriberConfig{EnableInbox: router.Off, AcceptWarnings: []string{"rabbitmq_default_delivery_limit"}}
+	cfg, report := quorumConfig(t)
+	_, payment := quorumConfig(t)
+	r := strictRouter(t, "inbox_off_for_broker")
+	r.AddConsumerHandler("report", report, router.Configure(newSubscriber(t, cfg), accepts), ignore)
+	r.AddConsumerHandler("payment", payment, router.Configure(newSubscriber(t, cfg), unprotected), ignore)
+	err := startupError(t, r)
+	require.ErrorContains(t, err, `rabbitmq_default_delivery_limit (queue="`+payment)
+	require.NotContains(t, err.Error(), report)
+}
+
+func TestEveryHandlerMustAcceptASharedQueue(t *testing.T) {
+	cfg, queue := quorumConfig(t)
+	accepts := router.SubscriberConfig{AcceptWarnings: []string{"rabbitmq_queue_shared"}}
+	start := func(second router.SubscriberConfig) error {
+		r := strictRouter(t)
+		r.AddConsumerHandler("first", queue, router.Configure(newSubscriber(t, cfg), accepts), ignore)
+		r.AddConsumerHandler("second", queue, router.Configure(newSubscriber(t, cfg), second), ignore)
+		return startupError(t, r)
+	}
+	for range 20 { // Watermill starts the handlers in random order
+		require.ErrorContains(t, start(router.SubscriberConfig{}), "rabbitmq_queue_shared")
+	}
+	require.NoError(t, start(accepts))
+}
+
+// A failed startup must not use up the delivery limit that it warns of.
+func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
+	cfg, queue := rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	declare(t, channel, queue)
+	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "1"}))
+	require.Eventually(t, func() bool { return ready(t, channel, queue) == 1 }, wait, 5*time.Millisecond)
+	cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, amqp.Table{"x-queue-type": "quorum"}
+	ctx, cancel := context.WithTimeout(t.Context(), wait)
+	defer cancel()
+
+	r := strictRouter(t)
+	r.AddConsumerHandler("mail", queue, router.Configure(newSubscriber(t, cfg), unprotected), func(*message.Message) error { return nil })
+	addCommandHandler(t, r, queue, router.Configure(newSubscriber(t, cfg), unprotected), func(*message.Message) error { return nil })
+	err := r.Run(ctx)
+	require.ErrorContains(t, err, "rabbitmq_default_delivery_limit")
+	require.ErrorContains(t, err, "rabbitmq_queue_shared")
+	delivery, found, err := channel.Get(queue, true)
+	require.NoError(t, err)
+	require.True(t, found)
+	require.False(t, delivery.Redelivered)
+
+	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "2"}))
+	r = strictRouter(t, "rabbitmq_default_delivery_limit", "inbox_off_for_broker")
+	r.AddConsumerHandler("mail", queue, router.Configure(newSubscriber(t, cfg), unprotected), func(*message.Message) error { go r.Close(); return nil })
+	require.NoError(t, r.Run(ctx))
+	require.NoError(t, ctx.Err())
+}
+
+func TestStrictRetriesFromTheInboxIfTheOrderingKeyChanges(t *testing.T) {
+	q := newKeyedQueue(t, nil)
+	q.publish("a0")
+	r, handled := strictRouter(t), make(chan bool, 1)
+	r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) { msg.Metadata.Set("key", "a") }))
+	var failure error
+	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			produced, err := next(msg)
+			if err != nil {
+				failure = err
+			}
+			return produced, err
+		}
+	})
+	cfg := router.SubscriberConfig{OrderingKey: func(msg *message.Message) string { return msg.Metadata.Get("key") }}
+	r.AddConsumerHandler("billing", q.name, router.Configure(newSubscriber(t, q.cfg), cfg), func(*message.Message) error { handled <- true; return nil })
+	stopped := make(chan error, 1)
+	go func() { stopped <- r.Run(t.Context()) }()
+	receive(t, handled)
+	require.NoError(t, r.Close())
+	require.NoError(t, receive(t, stopped))
+	require.ErrorContains(t, failure, "Config.Strict rejects ordering_key_changed")
+}

@@ -1,0 +1,123 @@
+package amqp_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+)
+
+// poison puts a message into a queue that has more headers than Go's driver reads.
+func poison(t *testing.T, channel *amqp.Channel, queue string) {
+	headers := amqp.Table{}
+	for i := range 8193 {
+		headers[fmt.Sprint(i)] = nil
+	}
+	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{Headers: headers}))
+}
+
+// A4: nor does it keep others from their start.
+func TestA4_UnreadableMessageAtTheStart(t *testing.T) {
+	cfg := queueConfig(t)
+	channel := bare(t, cfg.Connection.AmqpURI)
+	queues := []string{topic(), topic(), topic()}
+	for _, queue := range queues {
+		declare(t, channel, queue)
+	}
+	poison(t, channel, queues[0])
+	for range 5 {
+		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, nil)
+		require.NoError(t, err)
+		var in <-chan *message.Message
+		for _, queue := range queues {
+			in, err = s.Subscribe(t.Context(), queue)
+			require.NoError(t, err)
+		}
+		fill(t, channel, queues[2], 1)
+		receive(t, in).Ack()
+		require.NoError(t, s.Close())
+	}
+}
+
+// A4: with each loss the broker counts what was on its way as delivered. The neighbours do not use up their queue's limit.
+func TestA4_UnreadableMessageSparesItsNeighbours(t *testing.T) {
+	cfg := queueConfig(t)
+	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(3)}
+	_, err := channel.QueueDeclare(queue, true, false, false, false, cfg.Queue.Arguments)
+	require.NoError(t, err)
+	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+	poison(t, channel, queue)
+	const n = 100
+	fill(t, channel, queue, n)
+	in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), queue)
+	require.NoError(t, err)
+	handled := map[string]bool{}
+	for len(handled) < n {
+		msg := receive(t, in)
+		handled[msg.UUID] = true
+		msg.Ack()
+	}
+}
+
+// A4: a message that Go's driver cannot read ends the connection. It does so to its own queue alone, and a line names that.
+func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
+	cfg := queueConfig(t)
+	channel, unreadable, healthy := bare(t, cfg.Connection.AmqpURI), topic(), topic()
+	declare(t, channel, unreadable)
+	declare(t, channel, healthy)
+	log := testlog.New()
+	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, log)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	unread, err := s.Subscribe(t.Context(), unreadable)
+	require.NoError(t, err)
+	in, err := s.Subscribe(t.Context(), healthy)
+	require.NoError(t, err)
+
+	poison(t, channel, unreadable)
+	require.Eventually(t, func() bool { return log.Has("error", "at the head of this queue", unreadable) }, wait, time.Millisecond, "%s", log)
+	require.False(t, log.Has("error", "at the head of this queue", healthy), "%s", log)
+
+	losses := log.Count("error", "at the head of this queue", unreadable)
+	for i := range 20 { // while it goes on
+		fill(t, channel, healthy, 1)
+		receive(t, in).Ack()
+		require.Eventually(t, func() bool { return i < 19 || log.Count("error", "at the head of this queue", unreadable) > losses }, wait, time.Millisecond)
+	}
+	require.False(t, log.Has("error", "has stopped", healthy), "%s", log)
+
+	_, err = channel.QueuePurge(unreadable, false)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { // between two tries the message is in the queue
+		_, err = channel.QueuePurge(unreadable, false)
+		require.NoError(t, err)
+		fill(t, channel, unreadable, 1)
+		select {
+		case msg := <-unread:
+			msg.Ack()
+			return true
+		case <-time.After(time.Second):
+			return false
+		}
+	}, wait, time.Millisecond)
+
+	require.Eventually(t, func() bool { // later as many come at a time as from any other queue
+		fill(t, channel, unreadable, 2)
+		first := receive(t, unread)
+		defer first.Ack()
+		select {
+		case second := <-unread:
+			second.Ack()
+			return true
+		case <-time.After(100 * time.Millisecond):
+			return false
+		}
+	}, wait, time.Millisecond)
+}

@@ -1,0 +1,213 @@
+package amqp_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/components/cqrs"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// runRouter runs a router with memory stores until the test ends.
+func runRouter(t *testing.T, add func(*router.Router)) *testlog.Logger {
+	return runRouterOn(t, inboxstore.NewMemory(uow.NewMemory()), add)
+}
+
+func runRouterOn(t *testing.T, store *inboxstore.Memory, add func(*router.Router)) *testlog.Logger {
+	log := testlog.New()
+	r, err := router.New(router.Config{
+		Inbox: store, Accepted: inboxstore.SubscriberConfig{Poll: 10 * time.Millisecond},
+		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{10 * time.Millisecond}, MaxAttempts: -1},
+	}, log)
+	require.NoError(t, err)
+	add(r)
+	stopped := make(chan error, 1)
+	go func() { stopped <- r.Run(t.Context()) }()
+	t.Cleanup(func() { require.NoError(t, receive(t, stopped)) })
+	return log
+}
+
+// anyCommand makes every message a command without fields.
+type anyCommand struct{ cqrs.JSONMarshaler }
+
+func (anyCommand) Name(any) string                         { return "command" }
+func (anyCommand) NameFromMessage(*message.Message) string { return "command" }
+func (anyCommand) Unmarshal(*message.Message, any) error   { return nil }
+
+func addCommandHandler(t *testing.T, r *router.Router, topic string, s message.Subscriber, handle message.NoPublishHandlerFunc) {
+	processor, err := cqrs.NewCommandProcessorWithConfig(r.Router, cqrs.CommandProcessorConfig{
+		GenerateSubscribeTopic: func(cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) { return topic, nil },
+		SubscriberConstructor:  func(cqrs.CommandProcessorSubscriberConstructorParams) (message.Subscriber, error) { return s, nil },
+		Marshaler:              anyCommand{},
+	})
+	require.NoError(t, err)
+	require.NoError(t, processor.AddHandlers(cqrs.NewCommandHandler("billing", func(ctx context.Context, _ *struct{}) error {
+		return handle(cqrs.OriginalMessageFromCtx(ctx))
+	})))
+}
+
+func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
+	for name, cfg := range map[string]router.SubscriberConfig{
+		"stored":        {},
+		"held":          {Retry: router.Retry{Aside: router.Off}},
+		"nacked":        {Retry: router.Retry{Aside: router.Off}, Ordered: router.On},
+		"leased":        {Mode: router.Leased},
+		"shared":        {Batch: 4},
+		"batch handler": {},
+		"wrapped":       {},
+		"cqrs":          {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			q, keys := newKeyedQueue(t, nil), []string{"a", "b", "c", "d"}
+			q.cfg.InFlight, cfg.OrderingKey = 8, keyOfID
+			for _, key := range keys {
+				q.publish(series(key, 6)...)
+			}
+			var (
+				mu     sync.Mutex
+				failed = map[string]bool{}
+				ran    = map[string][]string{}
+			)
+			handle := func(msg *message.Message) error {
+				mu.Lock()
+				defer mu.Unlock()
+				key := keyOfID(msg)
+				switch ran[key] = append(ran[key], msg.UUID); {
+				case msg.UUID == "a3":
+					return middleware.Permanent(errors.New("invalid"))
+				case strings.ContainsAny(msg.UUID, "14") && !failed[msg.UUID]:
+					if failed[msg.UUID] = true; name == "nacked" {
+						return fmt.Errorf("busy: %w", inbox.ErrInFlight)
+					}
+					return errors.New("unavailable")
+				}
+				return nil
+			}
+			log := runRouter(t, func(r *router.Router) {
+				var s message.Subscriber = newSubscriber(t, q.cfg)
+				if name == "wrapped" {
+					s, _ = message.MessageTransformSubscriberDecorator(func(*message.Message) {})(s)
+				}
+				if s = router.Configure(s, cfg); name == "cqrs" {
+					addCommandHandler(t, r, q.name, s, handle)
+					return
+				}
+				if name != "batch handler" {
+					r.AddConsumerHandler("billing", q.name, s, handle)
+					return
+				}
+				r.AddBatchHandler("billing", q.name, s, router.BatchConfig{MaxMessages: 4}, func(_ context.Context, all []*message.Message) ([]*message.Message, error) {
+					errs := middleware.BatchError{}
+					for i, msg := range all {
+						if err := handle(msg); err != nil {
+							errs[i] = err
+						}
+					}
+					if len(errs) > 0 {
+						return nil, errs
+					}
+					return nil, nil
+				})
+			})
+			require.Eventually(t, func() bool {
+				mu.Lock()
+				defer mu.Unlock()
+				return !slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(ran[key], key+"5") })
+			}, wait, 5*time.Millisecond)
+			mu.Lock()
+			defer mu.Unlock()
+			for _, key := range keys { // a message can run repeatedly, but not after its successor
+				require.Equal(t, series(key, 6), slices.Compact(slices.Clone(ran[key])))
+			}
+			require.True(t, log.Has("info", "Handler plan", "by_key"), log)
+			require.False(t, log.Has("info", "WARNING") || log.Has("error", "WARNING"), log)
+		})
+	}
+}
+
+func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
+	q, store, ids := newKeyedQueue(t, nil), inboxstore.NewMemory(uow.NewMemory()), series("a", 40)
+	var failed sync.Map
+	handled := make(chan string, 2*len(ids))
+	for range 2 {
+		runRouterOn(t, store, func(r *router.Router) {
+			s := router.Configure(newSubscriber(t, q.cfg), router.SubscriberConfig{OrderingKey: keyOfID})
+			r.AddConsumerHandler("billing", q.name, s, func(msg *message.Message) error {
+				if _, before := failed.LoadOrStore(msg.UUID, true); !before && strings.HasSuffix(msg.UUID, "7") {
+					return errors.New("unavailable")
+				}
+				handled <- msg.UUID
+				return nil
+			})
+		})
+	}
+	q.publish(ids...)
+	var got []string
+	for range ids {
+		got = append(got, receive(t, handled))
+	}
+	require.ElementsMatch(t, ids, got)
+}
+
+// A dead message stays dead if its ack is lost. A corrected message with its ID is still handled.
+func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
+	q := newKeyedQueue(t, nil)
+	proxy := q.useProxy()
+	ran, result := make(chan string, 8), make(chan error, 1)
+	runRouter(t, func(r *router.Router) {
+		s := router.Configure(newSubscriber(t, q.cfg), router.SubscriberConfig{OrderingKey: keyOfID})
+		r.AddConsumerHandler("billing", q.name, s, func(msg *message.Message) error {
+			if ran <- string(msg.Payload); string(msg.Payload) != "a0" {
+				return nil
+			}
+			select {
+			case err := <-result:
+				return err
+			case <-t.Context().Done():
+				return nil
+			}
+		})
+	})
+	q.publish("a0", "a1")
+	require.NoError(t, q.channel.Publish("", q.name, true, false, amqp.Publishing{MessageId: "a0", Body: []byte("corrected")}))
+	q.publish("b0")
+	require.ElementsMatch(t, []string{"a0", "b0"}, []string{receive(t, ran), receive(t, ran)})
+	proxy.Cut()
+	require.Eventually(t, func() bool { return ready(t, q.channel, q.name) >= 3 }, wait, 5*time.Millisecond)
+	proxy.Restore(t)
+	q.awaitReady(0)
+	result <- middleware.Permanent(errors.New("invalid"))
+	require.Equal(t, "a1", receive(t, ran))
+	require.Equal(t, "corrected", receive(t, ran))
+}
+
+func TestB15_KeyFromADecoratorIsWarnedOf(t *testing.T) {
+	q := newKeyedQueue(t, nil)
+	q.publish("a0")
+	handled := make(chan struct{})
+	log := runRouter(t, func(r *router.Router) {
+		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) { msg.Metadata.Set("key", "a") }))
+		cfg := router.SubscriberConfig{OrderingKey: func(msg *message.Message) string { return msg.Metadata.Get("key") }}
+		r.AddConsumerHandler("billing", q.name, router.Configure(newSubscriber(t, q.cfg), cfg), func(*message.Message) error {
+			handled <- struct{}{}
+			return nil
+		})
+	})
+	receive(t, handled)
+	require.True(t, log.Has("error", "WARNING: ordering key changed"), log)
+}

@@ -1,0 +1,47 @@
+package amqp_test
+
+import (
+	"testing"
+	"time"
+
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
+)
+
+// With one message in flight none overtakes another: not one that is put back, and not one that is
+// still being handled when its connection is lost.
+func TestOneAtATimeKeepsTheOrder(t *testing.T) {
+	url := servicetest.AMQPURL(t)
+	proxy, through := proxytest.NewURL(t, url)
+	channel, queue := bare(t, url), topic()
+	declare(t, channel, queue)
+	fill(t, channel, queue, 4)
+	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(through), InFlight: 1})
+	in, err := s.Subscribe(t.Context(), queue)
+	require.NoError(t, err)
+	receive(t, in).Nack()
+
+	slow := receive(t, in)
+	require.Equal(t, "m0", slow.UUID, "it was put back")
+	proxy.Cut()
+	require.Eventually(t, func() bool { return ready(t, channel, queue) == 4 }, wait, time.Millisecond)
+	proxy.Restore(t)
+	require.Eventually(t, func() bool { return ready(t, channel, queue) == 3 }, wait, time.Millisecond, "it is delivered again")
+	select {
+	case msg := <-in:
+		require.Fail(t, "two at a time", msg.UUID)
+	case <-time.After(50 * time.Millisecond):
+	}
+	slow.Ack()
+	for _, id := range []string{"m0", "m1", "m2", "m3"} {
+		msg := receive(t, in)
+		require.Equal(t, id, msg.UUID)
+		msg.Ack()
+	}
+	require.NoError(t, s.Close())
+	drained(t, channel, queue)
+}

@@ -1,0 +1,48 @@
+package amqp_test
+
+import (
+	"bytes"
+	"net"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
+)
+
+// version43 makes a server announce itself as RabbitMQ 4.3.
+type version43 struct{ net.Conn }
+
+func (c version43) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if _, value, found := bytes.Cut(p[:n], []byte("\x07versionS\x00\x00\x00")); found {
+		copy(value[1:], "4.3.")
+	}
+	return n, err
+}
+
+// The server's own timeout does not expire in this test, so the subscriber must close the channel.
+func TestB15_ConsumerTimeoutReturnsAllMessagesInOrder(t *testing.T) {
+	q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true, "x-delivery-limit": 1000})
+	q.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+		conn, err := amqp.DefaultDial(wait)(network, address)
+		return version43{conn}, err
+	}}
+	log := testlog.New()
+	q.logger, q.cfg.Consume.Arguments = log, amqp.Table{"x-consumer-timeout": 1000}
+	_, active := q.subscribe()
+	q.cfg.Consume.Arguments = nil
+	_, standby := q.subscribe()
+
+	ids := series("a", 12) // more than the prefetch count
+	q.publish(ids[0])
+	slow := q.expect(active, ids[0])
+	q.publish(ids[1:]...)
+	for _, id := range ids {
+		q.expect(standby, id).Ack()
+	}
+	slow.Ack()
+	require.Eventually(t, func() bool { return log.Has("info", "rabbitmq_consumer_resumed") }, wait, wait/1000)
+	require.True(t, log.Has("error", "almost the consumer timeout"), log.String())
+}
