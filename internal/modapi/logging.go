@@ -9,12 +9,27 @@ import (
 // A module declares its log lines in logs.go, as package [logline] describes.
 type (
 	// LogError is a line that is logged at error level.
-	LogError = logline.Error
+	LogError logline.Error
 	// LogInfo is a line that is logged at info level.
-	LogInfo = logline.Info
+	LogInfo logline.Info
 	// LogDebug is a line that is logged at debug level.
-	LogDebug = logline.Debug
+	LogDebug logline.Debug
 )
+
+// Log writes the line with err and fields.
+func (l LogError) Log(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+	logline.Error(l).Log(logger, err, fields)
+}
+
+// Log writes the line with fields.
+func (l LogInfo) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
+	logline.Info(l).Log(logger, fields)
+}
+
+// Log writes the line with fields.
+func (l LogDebug) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
+	logline.Debug(l).Log(logger, fields)
+}
 
 // UnsetLogger returns the replacement for a nil logger. It discards a module's lines.
 func UnsetLogger() watermill.LoggerAdapter { return logline.Unset{} }
