@@ -179,7 +179,7 @@ func (e *deadline) noteOverdue(rowID string) {
 	}
 	key, identified := d.Confirmed()
 	m := &identity.Overdue{
-		ID: e.record.Key.MessageID, RowID: rowID, Key: key, Err: cmp.Or(d.Runs().LastErr, cause), Cause: context.Cause(e.ctx),
+		ID: e.record.Key.MessageID, RowID: rowID, Key: key, Err: cmp.Or(d.Result().Runs.LastErr, cause), Cause: context.Cause(e.ctx),
 	}
 	m.Payload, m.Content = e.digests()
 	m.Slow.Store(!identified)

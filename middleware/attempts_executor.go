@@ -141,7 +141,7 @@ func (e *executor) afterRun(sighting identity.Sighting, counted bool, produced [
 		return nil, e.afterError(sighting, err, counted)
 	}
 	switch outcome, cause := d.Outcome(); {
-	case outcome == delivery.Unknown && (e.record.Details.PassedOn || d.PassedOn.Load()):
+	case outcome == delivery.Unknown && (e.record.Details.PassedOn || d.Result().PassedOn):
 		_, err = e.settle(e.names.Failed(e.ctx), e.failure(dropped, errDropped, false))
 		return nil, err
 	case outcome == delivery.Unknown && d.HasInbox:
@@ -297,9 +297,8 @@ func (e *executor) afterLostLease(f failure) error {
 // middleware can nack after that run, or start another, which Watermill's Timeout has left with a canceled context.
 // A pause can stop the immediate retry after a middleware's error.
 func (e *executor) isProcessed(cause error) bool {
-	d := e.record.Delivery
-	runs := d.Runs()
-	passed := runs.Passed && runs.LastErr != nil || d.PassedInside() && (isPaused(cause) || errors.Is(cause, errNacked))
+	r := e.record.Delivery.Result()
+	passed := r.Runs.Passed && r.Runs.LastErr != nil || r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked))
 	return passed && e.ctx.Err() == nil && e.seam.isWhole() && e.hasPassed()
 }
 

@@ -22,9 +22,8 @@ import (
 // warnIfReused logs a warning if the ID of a delivery that has returned err belongs to another payload.
 func warnIfReused(j *job, s identity.Sighting, err error) {
 	d := j.record.Delivery
-	outcome, _ := d.Outcome()
 	// A failed message can replace the other in the retry queue.
-	if (err != nil || outcome == delivery.Duplicate) && j.payloads.Differs(s, d) || s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
+	if (err != nil || d.Result().Outcome == delivery.Duplicate) && j.payloads.Differs(s, d) || s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
 		warnOfReuse(j)
 	}
 }
@@ -52,7 +51,7 @@ type payloadKeeper struct {
 func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	d := e.record.Delivery
 	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d) // an edited message has no sighting
-	if outcome, _ := d.Outcome(); outcome != delivery.Duplicate || !edited && !e.payloads.Differs(s, d) {
+	if d.Result().Outcome != delivery.Duplicate || !edited && !e.payloads.Differs(s, d) {
 		return nil
 	}
 	warnOfReuse(&e.job)
@@ -83,9 +82,8 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 // another payload cannot have seen that failure, and its success supersedes it.
 func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.Record) error {
 	d := e.record.Delivery
-	outcome, _ := d.Outcome()
 	key := r.Distinct().Key
-	if outcome == delivery.Duplicate {
+	if d.Result().Outcome == delivery.Duplicate {
 		key = r.Message()
 	}
 	_, confirmed := d.Confirmed()
@@ -186,7 +184,7 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 // mayHaveCommitted reports whether the handler may have committed the transaction itself in a failed run.
 func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool {
 	d := e.record.Delivery
-	if k.moveCopy == nil || e.duplicates == nil || !d.PassedOn.Load() || identity.HandledAsDelivered(d) {
+	if k.moveCopy == nil || e.duplicates == nil || !d.Result().PassedOn || identity.HandledAsDelivered(d) {
 		return false
 	}
 	var processed bool

@@ -131,7 +131,7 @@ func (s *seam) countedIDs(queued bool) []string { return rewriting.CountedIDs(s.
 func (a *attemptsStage) IsProcessed(msg *message.Message) bool {
 	e := executorOf(msg)
 	// The lookup does not find the row of an accepted message, which a run that has passed has finished.
-	return e != nil && e.record.Delivery.PassedInside() && e.seam.isWhole() && (e.record.Key.Claim != nil || e.hasPassed())
+	return e != nil && e.record.Delivery.Result().PassedInside && e.seam.isWhole() && (e.record.Key.Claim != nil || e.hasPassed())
 }
 
 // NextPart implements [pipeline.Attempts].

@@ -245,7 +245,7 @@ func (w writer) queue(ctx context.Context, r identity.Record, orderingKey string
 	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
 	apart := func(r identity.Record, taken error) identity.Record { return w.names.Taken(ctx, r, taken) }
 	r, err = withFreeID(w.names.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
-		r.Details.OrderingKey, r.Details.Queueing, r.Details.PassedOn = orderingKey, how, r.Details.PassedOn || d.PassedOn.Load()
+		r.Details.OrderingKey, r.Details.Queueing, r.Details.PassedOn = orderingKey, how, r.Details.PassedOn || d.Result().PassedOn
 		kept, hasCopy, err = w.retryQueue.Behind(delivery.WithStoreOptions(ctx, r.Details), d.Postponed(r.Key, r.Topic, r.Details))
 		return err
 	})

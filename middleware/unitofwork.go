@@ -374,9 +374,8 @@ func canceledRerun(msg *message.Message) error {
 	if msg.Context().Err() == nil {
 		return nil
 	}
-	if d := delivery.Of(msg); d != nil && d.FailedInside() {
-		_, cause := d.Outcome()
-		return cause
+	if previous := delivery.Of(msg).Result(); previous.FailedInside {
+		return previous.Cause
 	}
 	return nil
 }

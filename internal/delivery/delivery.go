@@ -31,9 +31,6 @@ type Delivery struct {
 	Recorded atomic.Value
 	// Pause is safe for concurrent use, and can change at any time.
 	Pause Pause
-	// PassedOn is set once the application's middlewares may have passed the message on without its being
-	// processed: in a failed run, or in a probe.
-	PassedOn atomic.Bool
 	// Shortened is set if a consumer pause or a nacked delivery has used part of the ack deadline. A handler that
 	// misses such a deadline spends no attempt.
 	Shortened atomic.Bool
@@ -60,17 +57,13 @@ type Delivery struct {
 	handler string
 	parent  parentCache
 
-	mu           sync.Mutex
-	begun        bool // a pipeline has adopted the delivery
-	entry        Entry
-	key          inbox.Key // as confirmed after the application's middlewares
-	parts        []string  // see Parts
-	firstID      *string   // see IsFirst
-	outcome      Outcome
-	cause        error
-	runs         Runs
-	failedInside bool
-	passedInside bool
+	mu      sync.Mutex
+	begun   bool // a pipeline has adopted the delivery
+	entry   Entry
+	key     inbox.Key // as confirmed after the application's middlewares
+	parts   []string  // see Parts
+	firstID *string   // see IsFirst
+	result  Result
 
 	correlationID    string // see NoteCorrelationID
 	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID

@@ -27,57 +27,27 @@ const (
 	Filtered Outcome = "filtered"
 )
 
-// Report records the outcome, and the cause of a failure. It does nothing on a nil delivery.
-func (d *Delivery) Report(outcome Outcome, cause error) {
-	if d == nil {
-		return
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.outcome, d.cause, d.failedInside = outcome, cause, d.failedInside && outcome == Failed
-	d.passedInside = d.passedInside || outcome == Duplicate
-}
-
-// Leave records the result of the middleware that runs the handler and commits its work. The
-// outcome is Failed if err is not nil. Otherwise it is Handled, unless the message was skipped as a
-// Duplicate.
-func (d *Delivery) Leave(err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.failedInside, d.passedInside = err != nil, err == nil; err != nil {
-		d.outcome, d.cause = Failed, err
-		d.PassedOn.Store(true) // a deduplicating middleware would drop the retry
-		if !inbox.Transient(err) {
-			d.Uncommitted.Store(errors.As(err, new(UncommittedError)))
-		}
-	} else if d.outcome != Duplicate {
-		d.outcome = Handled
-	}
-}
-
-// FailedInside reports whether the last run failed in the handler, its transaction or the
-// deduplication, rather than in one of the application's middlewares around them.
-func (d *Delivery) FailedInside() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.failedInside
-}
-
-// PassedInside reports whether the latest run that reached the deduplication was handled or skipped as a duplicate.
-func (d *Delivery) PassedInside() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.passedInside
-}
-
-// Outcome returns the most recently recorded outcome and its cause. d may be nil.
-func (d *Delivery) Outcome() (Outcome, error) {
-	if d == nil {
-		return Unknown, nil
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.outcome, d.cause
+// Result records how the runs of a delivery have ended. The application's middlewares can replace or drop
+// an error, so the outer stages read this record as well as the error that they receive.
+//
+// Those middlewares can also start concurrent runs, or a run that outlasts the delivery. All runs write to
+// the same record. Its fields cannot be merged into one state, because they are reset at different times.
+type Result struct {
+	// Outcome is the latest outcome that any stage has reported.
+	Outcome Outcome
+	// Cause is the error of a Failed outcome. It can be stale after another outcome.
+	Cause error
+	// FailedInside is set if the latest run failed in the handler, its transaction or the deduplication, rather
+	// than in the application's middlewares around them. Any outcome other than Failed resets it.
+	FailedInside bool
+	// PassedInside is set if the latest run that reached the deduplication was handled or skipped as a
+	// duplicate. Only a run that fails inside resets it.
+	PassedInside bool
+	// PassedOn is set once the application's middlewares may have passed the message on without its being
+	// processed: in a failed run, or in a probe. It is never reset.
+	PassedOn bool
+	// Runs is reset each time the message enters the application's middlewares.
+	Runs Runs
 }
 
 // Runs describes the calls that the application's middlewares have made to the next stage.
@@ -88,43 +58,74 @@ type Runs struct {
 	Passed  bool  // a call has succeeded
 }
 
-// ForgetRuns is called before the application's middlewares run.
-func (d *Delivery) ForgetRuns() {
+// Result returns a copy of the current record. d may be nil.
+func (d *Delivery) Result() (current Result) {
+	d.withResult(func(r *Result) { current = *r })
+	return current
+}
+
+// Outcome returns the most recently recorded outcome and its cause. d may be nil.
+func (d *Delivery) Outcome() (Outcome, error) {
+	r := d.Result()
+	return r.Outcome, r.Cause
+}
+
+// withResult calls use while it holds the lock. It does nothing on a nil delivery.
+func (d *Delivery) withResult(use func(*Result)) {
+	if d == nil {
+		return
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.runs = Runs{}
+	use(&d.result)
 }
+
+// Report records the outcome, and the cause of a failure. d may be nil.
+func (d *Delivery) Report(outcome Outcome, cause error) {
+	d.withResult(func(r *Result) {
+		r.Outcome, r.Cause = outcome, cause
+		r.FailedInside = r.FailedInside && outcome == Failed
+		r.PassedInside = r.PassedInside || outcome == Duplicate
+	})
+}
+
+// Leave records the result of the middleware that runs the handler and commits its work. The
+// outcome is Failed if err is not nil. Otherwise it is Handled, unless the message was skipped as a
+// Duplicate.
+func (d *Delivery) Leave(err error) {
+	d.withResult(func(r *Result) {
+		r.FailedInside, r.PassedInside = err != nil, err == nil
+		if err != nil {
+			r.Outcome, r.Cause = Failed, err
+			r.PassedOn = true // a deduplicating middleware would drop the retry
+			if !inbox.Transient(err) {
+				d.Uncommitted.Store(errors.As(err, new(UncommittedError)))
+			}
+		} else if r.Outcome != Duplicate {
+			r.Outcome = Handled
+		}
+	})
+}
+
+// MarkPassedOn sets [Result.PassedOn].
+func (d *Delivery) MarkPassedOn() { d.withResult(func(r *Result) { r.PassedOn = true }) }
+
+// ForgetRuns is called before the application's middlewares run.
+func (d *Delivery) ForgetRuns() { d.withResult(func(r *Result) { r.Runs = Runs{} }) }
 
 // StartRun records that the application's middlewares have passed the message on. d may be nil.
 func (d *Delivery) StartRun() { d.EndRun(nil) }
 
 // EndRun records the error that the application's middlewares receive. d may be nil.
 func (d *Delivery) EndRun(err error) {
-	if d == nil {
-		return
-	}
 	failed := err != nil && !inbox.Transient(err)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.runs = Runs{Started: true, LastErr: err, Failed: d.runs.Failed || failed, Passed: d.runs.Passed}
+	d.withResult(func(r *Result) {
+		r.Runs = Runs{Started: true, LastErr: err, Failed: r.Runs.Failed || failed, Passed: r.Runs.Passed}
+	})
 }
 
 // PassRun records that the application's middlewares receive a success. d may be nil.
-func (d *Delivery) PassRun() {
-	if d == nil {
-		return
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.runs.Passed = true
-}
-
-// Runs returns the runs since ForgetRuns.
-func (d *Delivery) Runs() Runs {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.runs
-}
+func (d *Delivery) PassRun() { d.withResult(func(r *Result) { r.Runs.Passed = true }) }
 
 // Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt,
 // such as a shutdown. d may be nil.
@@ -139,6 +140,5 @@ func (d *Delivery) ExceededHandleTimeout() bool {
 
 // ExceededAckDeadline reports whether the handler had the whole ack deadline, and failed after it. d may be nil.
 func (d *Delivery) ExceededAckDeadline() bool {
-	outcome, _ := d.Outcome()
-	return outcome == Failed && d.MissedAckDeadline() && !d.Shortened.Load()
+	return d.Result().Outcome == Failed && d.MissedAckDeadline() && !d.Shortened.Load()
 }

@@ -81,7 +81,7 @@ func (Plain) Taken(_ context.Context, r Record, taken error) Record { return r.A
 func (p Plain) Failed(ctx context.Context) Record {
 	r := *p.Entered
 	if key, ok := r.Delivery.Confirmed(); ok {
-		if r.Details.PassedOn = r.Delivery.PassedOn.Load(); key != r.Key || !r.Details.KeyConfirmed {
+		if r.Details.PassedOn = r.Delivery.Result().PassedOn; key != r.Key || !r.Details.KeyConfirmed {
 			r = r.WithKey(key)
 		}
 	}
@@ -90,7 +90,7 @@ func (p Plain) Failed(ctx context.Context) Record {
 
 // Duplicate implements [Strategy]. A duplicate can fail in a middleware, before or after the inbox stage.
 func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
-	if r.Delivery.FailedInside() {
+	if r.Delivery.Result().FailedInside {
 		return inbox.Key{}, false
 	}
 	key := r.Message()

@@ -51,7 +51,7 @@ func blameMiddlewares(d *delivery.Delivery, err error) error {
 		return err
 	}
 	// The application's middlewares can include a stage of the library, such as middleware.Leased.
-	if _, cause := d.Outcome(); d.FailedInside() && inbox.Transient(cause) {
+	if r := d.Result(); r.FailedInside && inbox.Transient(r.Cause) {
 		return err
 	}
 	return BlameUnexcused(err)

@@ -102,7 +102,7 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 		}
 		id, w := msg.UUID, s.startWatch(msg)
 		if last, ok := s.interrupted.Load().(string); ok && last == id {
-			delivery.In(w).PassedOn.Store(true) // a deduplicating middleware would drop the redelivery
+			delivery.In(w).MarkPassedOn() // a deduplicating middleware would drop the redelivery
 		}
 		produced, err := next(msg)
 		w.unjoined.Store(false) // after the ack, the subscriber uses its transaction again

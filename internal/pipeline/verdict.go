@@ -17,7 +17,7 @@ import (
 
 // The application's middlewares can replace or drop an error. Watermill's Retry returns the context's
 // error, and its CircuitBreaker returns its own. Whether a failure counts is therefore decided from
-// [delivery.Delivery.Runs], which is recorded inside those middlewares.
+// [delivery.Result.Runs], which is recorded inside those middlewares.
 
 var (
 	// errHidden marks an interruption that the application's middlewares have not returned. The message
@@ -56,7 +56,7 @@ const recoveryTime = 10 * time.Minute
 // verdict returns the result of the application's middlewares, which have returned err. An error
 // that does not count is only quoted, because it may be marked as permanent.
 func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
-	runs := d.Runs()
+	runs := d.Result().Runs
 	inner := runs.LastErr
 	// A timeout around a retry middleware can always expire before the last retry of a failing handler.
 	if runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil {

@@ -21,7 +21,7 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	s.lastProbe = d.Probe
 	s.watcher.observe(d)
 	if _, reached := d.Confirmed(); reached || !d.Probe.Passed { // otherwise a filter has dropped the message
-		s.watcher.Entered.Delivery.PassedOn.Store(true)
+		s.watcher.Entered.Delivery.MarkPassedOn()
 	}
 	if !d.Probe.Passed {
 		return nil
@@ -88,6 +88,6 @@ func (s *Strategy) peekKey(ctx context.Context, m *identity.Overdue) (key inbox.
 		cancel(m.Cause)
 	}
 	_, _ = s.next(d.Message) // the probe has the result
-	s.watcher.Entered.Delivery.PassedOn.Store(true)
+	s.watcher.Entered.Delivery.MarkPassedOn()
 	return d.Confirmed()
 }

@@ -86,7 +86,7 @@ func (s *Strategy) confirmed(ctx context.Context) identity.Record {
 	if !ok {
 		return s.unverified(r)
 	}
-	r.Details.PassedOn = r.Delivery.PassedOn.Load()
+	r.Details.PassedOn = r.Delivery.Result().PassedOn
 	id, seen, known := key.MessageID, r.Delivery.Parts(), partsOf(r)
 	if len(seen) > len(known) {
 		known = seen
@@ -139,7 +139,7 @@ func (s *Strategy) unverified(r identity.Record) identity.Record {
 // because it may be that of the first part.
 func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 	key, delivered := r.Message(), s.watcher.Entered.Key
-	if r.Distinction == "" && !r.Delivery.FailedInside() && known(key) {
+	if r.Distinction == "" && !r.Delivery.Result().FailedInside && known(key) {
 		return key, true
 	}
 	if r.Distinct().Key.MessageID != r.Key.MessageID && known(key) { // it was canceled or erased under its generated ID

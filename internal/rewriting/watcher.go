@@ -115,12 +115,12 @@ func (w *Watcher) observe(d *delivery.Delivery) {
 func (w *Watcher) CheckFailure(cause error) error {
 	// The row of an accepted message is finished, so a nack would not repeat the delivery.
 	d := w.Entered.Delivery
-	switch finished := w.Entered.Key.Claim != nil && d.PassedInside(); {
+	switch finished := w.Entered.Key.Claim != nil && d.Result().PassedInside; {
 	case finished:
 		return w.Host.UntilAvailable(w.checkMiddlewareFailure)
 	case inbox.Transient(cause) && !errors.Is(cause, pipeline.ErrNacked):
 		return nil
-	case d.FailedInside():
+	case d.Result().FailedInside:
 		w.RefreshMark()
 		return nil
 	}
@@ -161,7 +161,7 @@ func (w *Watcher) MayHaveParts() bool {
 func (w *Watcher) failedAfterCommit() (bool, error) {
 	d := w.Entered.Delivery
 	key, _ := d.Confirmed()
-	if !d.PassedInside() || key.MessageID != w.Entered.Key.MessageID {
+	if !d.Result().PassedInside || key.MessageID != w.Entered.Key.MessageID {
 		return false, nil
 	}
 	if state, err := w.Host.State(w.Entered.Key); err != nil || state != "" {

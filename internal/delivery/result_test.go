@@ -1,0 +1,62 @@
+package delivery
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+func TestResultTransitions(t *testing.T) {
+	declined, outer := errors.New("declined"), errors.New("a middleware failed")
+	for name, test := range map[string]struct {
+		steps func(*Delivery)
+		want  Result
+	}{
+		"a duplicate is not handled": {
+			func(d *Delivery) { d.Report(Duplicate, nil); d.Leave(nil) },
+			Result{Outcome: Duplicate, PassedInside: true},
+		},
+		"a middleware fails after a duplicate": {
+			func(d *Delivery) { d.Report(Duplicate, nil); d.Report(Failed, outer) },
+			Result{Outcome: Failed, Cause: outer, PassedInside: true},
+		},
+		"a middleware replaces the error": {
+			func(d *Delivery) { d.Leave(declined); d.Report(Failed, outer) },
+			Result{Outcome: Failed, Cause: outer, FailedInside: true, PassedOn: true},
+		},
+		"a retry begins": {
+			func(d *Delivery) { d.Leave(declined); d.EndRun(declined); d.Report(Unknown, nil); d.ForgetRuns() },
+			Result{PassedOn: true},
+		},
+		"a late run fails after a success": {
+			func(d *Delivery) { d.Leave(nil); d.Leave(declined) },
+			Result{Outcome: Failed, Cause: declined, FailedInside: true, PassedOn: true},
+		},
+		"a late run succeeds after a failure": {
+			func(d *Delivery) { d.Leave(declined); d.Leave(nil) },
+			Result{Outcome: Handled, Cause: declined, PassedInside: true, PassedOn: true},
+		},
+		"a rerun clears only the last error": {
+			func(d *Delivery) { d.EndRun(declined); d.StartRun() },
+			Result{Runs: Runs{Started: true, Failed: true}},
+		},
+		"an interruption follows a success": {
+			func(d *Delivery) { d.PassRun(); d.EndRun(inbox.ErrInterrupted) },
+			Result{Runs: Runs{Started: true, LastErr: inbox.ErrInterrupted, Passed: true}},
+		},
+		"a probe has no outcome": {(*Delivery).MarkPassedOn, Result{PassedOn: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := new(Delivery)
+			test.steps(d)
+			require.Equal(t, test.want, d.Result())
+
+			var missing *Delivery
+			test.steps(missing)
+			require.Zero(t, missing.Result())
+		})
+	}
+}
