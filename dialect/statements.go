@@ -27,8 +27,8 @@ type contents struct {
 // Never remove an entry. Custom dialects written for any earlier release must keep working.
 //
 // To add a statement, list it as optional, write it for the databases that need it, and run it only
-// if the dialect has it. For examples, see find_first in inboxstore/store_begin.go and before_purge in
-// inboxstore/store_purge.go. State beside the entry why it is optional: some databases need several
+// if the dialect has it. For examples, see find_first in inboxstore/dedup.go and before_purge in
+// inboxstore/retention_statements.go. State beside the entry why it is optional: some databases need several
 // statements for the work, some need a setting first, or older dialects lack it.
 //
 // To change a statement's arguments or results, add a statement with a new name and make the stores

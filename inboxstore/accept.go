@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -118,7 +117,7 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if _, err := s.work.StoreConn(ctx); err != nil {
 		return nil, err
 	}
-	return accept(ctx, s, envelopes)
+	return accept(ctx, s.queue, envelopes)
 }
 
 // AcceptTx is like [Store.Accept], but uses a transaction that the caller owns, such as a *sql.Tx.
@@ -142,7 +141,10 @@ func (s *Store) AcceptTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 // The messages are committed if the error is nil. The transaction is retried after a serialization
 // failure or a deadlock.
 func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
-	err = s.runner().OwnPlain(ctx, func(ctx context.Context) error {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
 		results, err = s.Accept(ctx, envelopes...)
 		return err
 	})
@@ -158,7 +160,7 @@ type Acceptor interface {
 	AcceptOwn(ctx context.Context, envelopes ...Envelope) ([]Result, error)
 	Validate() error
 	UnitOfWork() *uow.UnitOfWork
-	acceptor
+	components() *components
 }
 
 // checkStore returns an error if store is nil or misconfigured. whose names the caller in the error
@@ -170,33 +172,7 @@ func checkStore(store Acceptor, whose string) error {
 	return store.Validate()
 }
 
-// acceptor is the internal interface to the stored messages of a Store or Memory.
-type acceptor interface {
-	origin() any // equal for stores that are known to share their rows
-	checkStored(envelopes []outboxstore.Envelope) error
-	appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error)
-	openQueue(consumer string) outboxstore.Source
-	openRetries(consumer, topic string) retryQueue // nil if the dialect has no retry queue
-	stats(ctx context.Context, queue string) (outboxstore.Stats, error)
-	countRetrying(ctx context.Context, consumer string) (int64, error)
-	completeUnhandled(ctx context.Context, held *claim) error
-	wakeAccepted(consumer string)
-	listeners() *listeners
-	lifecycle() lifecycle
-}
-
-// lifecycle holds the methods of Store and Memory that record what happens to a failed message. It
-// is a separate interface so that they do not become part of the public Acceptor interface.
-type lifecycle interface {
-	Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (int, time.Duration, error)
-	Bury(ctx context.Context, d inbox.Dead) error
-	Forget(ctx context.Context, consumer, messageID string) error
-	failureCount(ctx context.Context, key inbox.Key) (int, error)
-}
-
-func (s *Store) lifecycle() lifecycle { return s }
-
-func accept(ctx context.Context, to acceptor, envelopes []Envelope) ([]Result, error) {
+func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Result, error) {
 	if err := checkConsumers(envelopes); err != nil {
 		return nil, err
 	}

@@ -3,15 +3,11 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -38,65 +34,55 @@ import (
 // handler must not commit or roll back the transaction itself: Memory cannot tell which of the two
 // happened.
 type Memory struct {
-	work     *uow.UnitOfWork
-	lockWait time.Duration
+	work *uow.UnitOfWork
+	mu   sync.Mutex // the lock that all components share
 
-	mu   sync.Mutex
-	rows map[identity]*memoryRow
-	// dead holds the dead messages. They do not take part in deduplication, so a redelivery is
-	// handled again.
-	dead map[identity]*memoryDead
-	// failures holds the failure count of each message.
-	failures map[identity]*Failing
-	lastSeq  int64 // the last row number assigned to a retry, dead message or saved original
-	edited   []memoryOriginal
-	// queues holds each consumer's accepted messages, and lastAccepted holds the highest row number
-	// in each queue.
-	queues       map[string]*outboxstore.Memory
-	lastAccepted map[string]int64
-	// retries is the retry queue. It holds messages from brokers that have failed, were replayed,
-	// or wait for an earlier message with the same ordering key.
-	retries map[identity]*memoryRetry
-	// changes holds the calls of Cancel and Reschedule that have not taken effect yet, in order.
-	changes []*memoryChange
+	// Each component holds only components that are listed before it. Earlier components share two
+	// pieces of state with later ones: [memoryRecords] and [memoryChanges].
+	dedup     memoryDedup
+	queue     memoryQueue
+	retries   memoryRetries
+	ordering  memoryOrdering
+	operator  memoryOperator
+	retention memoryRetention
 
-	subscribed listeners
-	observers  observers
-	pauses     pauses.Memory
-	splitting  sync.Map // the consumers that memoryParts has marked
+	shared components
 	handle
-}
-
-// identity is a message ID or an idempotency key, scoped to a consumer.
-type identity struct{ consumer, kind, tenant, value string }
-
-type memoryRow struct {
-	key      inbox.Key
-	ids      []identity // the row's keys in Memory.rows
-	at       time.Time
-	owner    uow.Conn        // the open transaction that locks the row, or nil
-	ended    chan struct{}   // closed when that transaction ends
-	accepted *memoryAccepted // set for an accepted message
-	lease    *memoryLease    // set while the message is handled outside a transaction
 }
 
 // NewMemory returns an empty in-memory store that uses work for its transactions.
 func NewMemory(work *uow.UnitOfWork) *Memory {
-	m := &Memory{
-		work: work, lockWait: DefaultLockWait, rows: map[identity]*memoryRow{}, dead: map[identity]*memoryDead{},
-		failures: map[identity]*Failing{}, queues: map[string]*outboxstore.Memory{},
-		lastAccepted: map[string]int64{}, retries: map[identity]*memoryRetry{},
+	m := &Memory{work: work}
+	records := &memoryRecords{retrying: map[identity]*memoryRetry{}, dead: map[identity]*memoryDead{}, failures: map[identity]*Failing{}}
+	changes := &m.operator.changes
+	m.dedup = memoryDedup{
+		mu: &m.mu, work: work, records: records, changes: changes, applyChanges: m.operator.applyChanges,
+		lockWait: DefaultLockWait, rows: map[identity]*memoryRow{},
 	}
-	m.handle = storeapi.Inbox{Lanes: memoryLanes{m}, Parts: memoryParts{m}, ReadCopy: m.readCopy}.Handle()
+	m.queue = memoryQueue{
+		mu: &m.mu, work: work, records: records, changes: changes, dedup: &m.dedup,
+		byConsumer: map[string]*outboxstore.Memory{}, lastAccepted: map[string]int64{},
+	}
+	m.retries = memoryRetries{mu: &m.mu, work: work, records: records, changes: changes, dedup: &m.dedup, queue: &m.queue}
+	m.ordering = memoryOrdering{mu: &m.mu, records: records, dedup: &m.dedup, queue: &m.queue, retries: &m.retries}
+	m.operator = memoryOperator{
+		mu: &m.mu, work: work, records: records, dedup: &m.dedup, queue: &m.queue, retries: &m.retries, ordering: &m.ordering,
+	}
+	m.retention = memoryRetention{mu: &m.mu, records: records, dedup: &m.dedup}
+	m.queue.listeners.wakeAccepted = func(consumer string) { m.queue.of(consumer).WakeUp() }
+	m.shared = components{origin: m.dedup.origin(), queue: &m.queue, retries: &m.retries, listeners: &m.queue.listeners, public: m}
+	m.handle = storeapi.Inbox{Lanes: &m.ordering, Parts: &memoryParts{}, ReadCopy: m.retries.readCopy}.Handle()
 	return m
 }
+
+func (m *Memory) components() *components { return &m.shared }
 
 // LockWait returns [DefaultLockWait]. See [Store.LockWait].
 func (m *Memory) LockWait() time.Duration {
 	if m == nil {
 		return 0
 	}
-	return m.lockWait
+	return m.dedup.lockWait
 }
 
 // UnitOfWork returns the unit of work that was passed to [NewMemory].
@@ -122,7 +108,7 @@ func (m *Memory) Validate() error {
 // requireInit returns an error if m was not created by NewMemory. Methods that use no transaction need
 // only this check.
 func (m *Memory) requireInit() error {
-	if m == nil || m.rows == nil {
+	if m == nil || m.dedup.rows == nil {
 		return errors.New("inboxstore: the store is nil; pass inboxstore.NewMemory(uow.NewMemory())")
 	}
 	return nil
@@ -131,127 +117,11 @@ func (m *Memory) requireInit() error {
 // Check only calls [Memory.Validate], because there is no database to check.
 func (m *Memory) Check(context.Context) error { return m.Validate() }
 
-func identities(key inbox.Key) []identity {
-	ids := []identity{{key.Consumer, "id", "", key.MessageID}}
-	if key.IdempotencyKey != "" {
-		ids = append(ids, identity{key.Consumer, "key", key.Tenant, key.IdempotencyKey})
-	}
-	return ids
-}
-
-func (m *Memory) lifecycle() lifecycle { return m }
-
 // Observe is like [Store.Observe], but covers only the names that the consumers function returns
 // and the paused consumers.
 func (m *Memory) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	if m != nil {
-		defer m.observers.addUntil(&stop, consumers)
+		defer m.operator.observers.addUntil(&stop, consumers)
 	}
 	return observe(provider, func(context.Context) ([]string, error) { return named(consumers), nil }, m)
-}
-
-// Purge is like [Store.Purge], but never deletes the originals of edited messages.
-func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, error) {
-	if err := m.requireInit(); err != nil {
-		return 0, err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	old := func(at time.Time, age time.Duration, purged int64) bool {
-		return age > 0 && time.Since(at) > age && purged < int64(limit)
-	}
-	needed, hooks := m.neededKeys(), m.neededDeadHooks()
-	var processed, stored, dead int64
-	for _, row := range m.rows {
-		if !row.processed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
-			continue
-		}
-		if row.accepted != nil && !row.accepted.stripped && old(row.at, keep.Stored, stored) {
-			row.expire()
-			stored++
-		}
-		if old(row.at, keep.Processed, processed) && !needed[inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}] {
-			for _, id := range row.ids { // delete all of the row's entries, but count the row once
-				delete(m.rows, id)
-				delete(m.dead, id)
-				delete(m.retries, id)
-				delete(m.failures, id)
-			}
-			processed++
-		}
-	}
-	for id, f := range m.failures {
-		if old(f.LastFailedAt, keep.failures(), dead) {
-			delete(m.failures, id)
-			dead++
-		}
-	}
-	for id, d := range m.dead {
-		if old(d.diedAt, keep.Dead, dead) {
-			delete(m.dead, id)
-			dead++
-		}
-	}
-	return processed + dead + stored, nil
-}
-
-// neededKeys returns the consumer and idempotency key of each dead or retrying message that has no
-// inbox row under its own ID. Purge keeps other messages' inbox rows with these keys, in any
-// tenant, so that a later replay or retry is still recognized as a duplicate. The caller holds the
-// lock.
-func (m *Memory) neededKeys() map[inbox.Key]bool {
-	needed := map[inbox.Key]bool{}
-	need := func(id identity, key inbox.Key) {
-		if key.IdempotencyKey != "" && m.rows[id] == nil {
-			needed[inbox.Key{Consumer: key.Consumer, IdempotencyKey: key.IdempotencyKey}] = true
-		}
-	}
-	for id, d := range m.dead {
-		need(id, d.key)
-	}
-	for id, r := range m.retries {
-		need(id, r.key)
-	}
-	return needed
-}
-
-// neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge
-// must keep, because their message is stored and can die again. It adds the results of
-// [record.protectedKeys]. The caller holds the lock.
-func (m *Memory) neededDeadHooks() map[identity]bool {
-	needed := map[identity]bool{}
-	need := func(key inbox.Key) {
-		key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
-		for _, id := range identities(key) {
-			needed[id] = true
-		}
-	}
-	stored := func(r *record) {
-		need(r.key)
-		for _, key := range r.protectedKeys() {
-			needed[identities(key)[0]] = true
-		}
-	}
-	for _, d := range m.dead {
-		stored(&d.record)
-	}
-	for _, r := range m.retries {
-		stored(&r.record)
-	}
-	for _, row := range m.rows {
-		if row.unhandled() {
-			need(row.key)
-		}
-	}
-	return needed
-}
-
-// expire removes the content of a finished message after Retention.Stored. Like a stripped row, a
-// canceled or erased message keeps its mark.
-func (r *memoryRow) expire() {
-	if a := r.accepted; a.canceled || a.erased {
-		a.envelope, a.stripped = erasedEnvelope(a.envelope), true
-		return
-	}
-	r.accepted = nil
 }

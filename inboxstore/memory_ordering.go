@@ -3,29 +3,41 @@ package inboxstore
 import (
 	"context"
 	"slices"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
+
+// memoryOrdering keeps messages with the same ordering key in order, across accepted messages and the
+// retry queue. It implements [delivery.Lanes].
+type memoryOrdering struct {
+	mu      *sync.Mutex
+	records *memoryRecords
+	dedup   *memoryDedup
+	queue   *memoryQueue
+	retries *memoryRetries
+}
 
 // Behind behaves like [Store.Behind].
 func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
 	if err := m.requireInit(); err != nil || heldBy(ctx, p.Key) != nil {
 		return false, false, err
 	}
-	opts := optionsOf(ctx)
+	return m.ordering.behind(p, optionsOf(ctx))
+}
+
+func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasCopy bool, err error) {
 	how, id := opts.Queueing, identities(p.Key)[0]
-	defer wakeConsumer(m, p.Key.Consumer)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mergeKeys(&p, opts.Details)
-	known, r := m.retryingOrDead(id), newRecord(p, opts)
+	defer o.queue.listeners.wake(p.Key.Consumer)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mergeKeys(&p, opts.Details)
+	known, r := o.records.retryingOrDead(id), newRecord(p, opts)
 	verdict, taken := r.compare(known)
-	switch head, row := m.head(p), m.rows[id]; {
+	switch head, row := o.head(p), o.dedup.rows[id]; {
 	case known != nil && (how.KeepStored || r.repeats(known, how)):
 		return true, false, nil
 	case head != "" && how.Check && !r.isUnchanged(known):
@@ -42,29 +54,29 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 		return false, true, nil
 	case verdict != ident.Keep:
 		r.inheritKey(known)
-		m.enqueue(r)
+		o.retries.enqueue(r)
 	}
 	return true, false, nil
 }
 
-// acceptedHead is what [Memory.head] returns instead of an ID if the first unprocessed message of
+// acceptedHead is what [memoryOrdering.head] returns instead of an ID if the first unprocessed message of
 // an ordering key was stored by Accept. It is not a valid message ID.
 const acceptedHead = "\x00"
 
 // head returns the ID of the first unprocessed message with the ordering key of p, like
 // [Store.head]. The caller holds the lock.
-func (m *Memory) head(p inbox.Postponed) string {
+func (o *memoryOrdering) head(p inbox.Postponed) string {
 	if p.OrderingKey == "" {
 		return ""
 	}
-	accepted, hasAccepted := m.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
-	hasAccepted = hasAccepted && !m.isScheduledAfter(p.Key.Consumer, accepted, time.Now())
-	for _, r := range m.retriesOf(p.Key.Consumer) {
+	accepted, hasAccepted := o.queue.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
+	hasAccepted = hasAccepted && !o.queue.isScheduledAfter(p.Key.Consumer, accepted, time.Now())
+	for _, r := range o.records.retriesOf(p.Key.Consumer) {
 		id := identities(r.key)[0]
-		switch row := m.rows[id]; {
+		switch row := o.dedup.rows[id]; {
 		case r.orderingKey != p.OrderingKey:
 		case row != nil && row.processed():
-			delete(m.retries, id)
+			delete(o.records.retrying, id)
 		case hasAccepted && accepted <= r.after:
 			return acceptedHead
 		default:
@@ -77,37 +89,60 @@ func (m *Memory) head(p inbox.Postponed) string {
 	return ""
 }
 
+// isBlocked is like the statement inbox_blocked.
+func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	id := messageIdentity(f.Consumer, f.MessageID)
+	accepted, retries := o.queue.acceptedHeads(f.Consumer), map[string]*memoryRetry{}
+	for _, r := range slices.Backward(o.records.retriesOf(f.Consumer)) {
+		retries[r.orderingKey] = r
+	}
+	if row := o.dedup.rows[id]; row != nil && row.unhandled() {
+		key, seq := row.accepted.envelope.OrderingKey, row.accepted.seq
+		r := retries[key]
+		return key != "" && (accepted[key] < seq || r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due)))
+	}
+	r := o.records.retrying[id]
+	if r == nil || r.orderingKey == "" {
+		return false
+	}
+	head, exists := accepted[r.orderingKey]
+	return retries[r.orderingKey] != r || exists && head <= r.after && !o.queue.isScheduledAfter(f.Consumer, head, r.due)
+}
+
 // Retire behaves like [Store.Retire].
 func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 	if err := m.requireInit(); err != nil {
 		return err
 	}
-	m.mu.Lock()
-	delete(m.retries, identities(key)[0])
-	m.mu.Unlock()
-	wakeConsumer(m, key.Consumer)
+	m.ordering.retire(key)
 	return nil
 }
 
-// memoryLanes implements [delivery.Lanes] for a Memory.
-type memoryLanes struct{ memory *Memory }
+func (o *memoryOrdering) retire(key inbox.Key) {
+	o.mu.Lock()
+	delete(o.records.retrying, identities(key)[0])
+	o.mu.Unlock()
+	o.queue.listeners.wake(key.Consumer)
+}
 
-func (l memoryLanes) Lane(_ context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
-	l.memory.mu.Lock()
-	defer l.memory.mu.Unlock()
-	merged := l.memory.mergeKeys(&p, details)
-	return delivery.Lane{Key: p.OrderingKey, Head: l.memory.head(p), Merged: merged}, nil
+func (o *memoryOrdering) Lane(_ context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	merged := o.mergeKeys(&p, details)
+	return delivery.Lane{Key: p.OrderingKey, Head: o.head(p), Merged: merged}, nil
 }
 
 // Summarize reads nothing, because a Memory has no query to save.
-func (memoryLanes) Summarize(context.Context, string) delivery.Summary { return delivery.Summary{} }
+func (*memoryOrdering) Summarize(context.Context, string) delivery.Summary { return delivery.Summary{} }
 
 // mergeKeys changes ordering keys as [Store.findLane] does, and reports whether p has a merged key. The caller
 // holds the lock.
-func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge bool) {
+func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge bool) {
 	var keyed []*memoryRetry
 	if details.TopicKey != "" {
-		for _, r := range m.retriesOf(p.Key.Consumer) {
+		for _, r := range o.records.retriesOf(p.Key.Consumer) {
 			if r.orderingKey != "" && r.topic == storedTopic(p.Topic) {
 				keyed = append(keyed, r)
 				merge = merge || (r.orderingKey == details.TopicKey) != (p.OrderingKey == details.TopicKey)
@@ -121,9 +156,9 @@ func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge 
 		}
 	}
 	if keys := details.RecordKeys; keys.Record != "" {
-		if m.hasRetry(*p, keys.Record) {
+		if o.hasRetry(*p, keys.Record) {
 			p.OrderingKey = keys.Record
-		} else if m.hasRetry(*p, keys.Partition) {
+		} else if o.hasRetry(*p, keys.Partition) {
 			merge, p.OrderingKey = p.OrderingKey != keys.Partition, keys.Partition
 		}
 	}
@@ -132,15 +167,8 @@ func (m *Memory) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge 
 
 // hasRetry reports whether the retry queue has a message of p's topic with the ordering key. The
 // caller holds the lock.
-func (m *Memory) hasRetry(p inbox.Postponed, orderingKey string) bool {
-	return slices.ContainsFunc(m.retriesOf(p.Key.Consumer), func(r *memoryRetry) bool {
+func (o *memoryOrdering) hasRetry(p inbox.Postponed, orderingKey string) bool {
+	return slices.ContainsFunc(o.records.retriesOf(p.Key.Consumer), func(r *memoryRetry) bool {
 		return r.orderingKey == orderingKey && r.topic == storedTopic(p.Topic)
 	})
-}
-
-// leaveBacklog is like [Store.leaveBacklog]. The caller holds the lock.
-func (m *Memory) leaveBacklog(id identity) {
-	if r := m.retries[id]; r != nil && strings.HasPrefix(r.orderingKey, rowformat.BacklogKeyPrefix) {
-		r.orderingKey = ""
-	}
 }

@@ -1,176 +1,314 @@
 package inboxstore
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
-	"slices"
+	"errors"
+	"math"
+	"sync"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// memoryRetry is a broker's message in a retry queue of a Memory.
-type memoryRetry struct {
-	record
-	after      int64 // row number of the last message that was accepted before this one
-	claims     int
-	receipt    string // empty unless leased
-	started    string // the token of the latest lease whose delivery has started
-	due, until time.Time
-}
-
-// envelope returns a copy of the record's message, with the message ID as its UUID.
-func (r *record) envelope() outboxstore.Envelope {
-	msg := copyMessage(r.message)
-	msg.UUID = r.key.MessageID
-	return outboxstore.Envelope{Topic: r.topic, Message: msg, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, OrderingKey: r.orderingKey}
-}
-
-// retriesOf returns a consumer's retry queue in order. The caller holds the lock.
-func (m *Memory) retriesOf(consumer string) (queue []*memoryRetry) {
-	for id, r := range m.retries {
-		if id.consumer == consumer {
-			queue = append(queue, r)
-		}
-	}
-	slices.SortFunc(queue, func(a, b *memoryRetry) int { return cmp.Compare(a.seq, b.seq) })
-	return queue
-}
-
-// acceptedHeads returns the row number of the first unprocessed accepted message for each ordering
-// key. The caller holds the lock.
-func (m *Memory) acceptedHeads(consumer string) map[string]int64 {
-	heads := map[string]int64{}
-	for id, row := range m.rows {
-		if id.consumer != consumer || row.owner != nil || !row.unhandled() {
-			continue
-		}
-		key := row.accepted.envelope.OrderingKey
-		if head, found := heads[key]; key != "" && (!found || row.accepted.seq < head) {
-			heads[key] = row.accepted.seq
-		}
-	}
-	return heads
-}
-
-// isScheduledAfter reports whether the accepted message in row seq has never been claimed and is due
-// after t. The caller holds the lock.
-func (m *Memory) isScheduledAfter(consumer string, seq int64, t time.Time) bool {
-	row, err := m.queues[consumer].Read(context.Background(), seq)
-	return err == nil && row.Attempt == 0 && row.Envelope.DueAt.After(t)
-}
-
-// memoryRetries is the retryQueue of a Memory.
+// memoryRetries counts the failures of a Memory, and retries, buries and replays its messages. It
+// mirrors the transitions of the SQL store.
 type memoryRetries struct {
-	store           *Memory
-	consumer, topic string
-	wake            chan struct{}
+	mu      *sync.Mutex
+	work    *uow.UnitOfWork
+	records *memoryRecords
+	changes *memoryChanges
+	dedup   *memoryDedup
+	queue   *memoryQueue
 }
 
-func (m *Memory) openRetries(consumer, topic string) retryQueue {
-	return memoryRetries{m, consumer, topic, make(chan struct{}, 1)}
+// Postpone behaves like [Store.Postpone].
+func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+	held := heldBy(ctx, p.Key)
+	if held != nil && (m == nil || !held.belongsTo(m.shared.origin)) {
+		return held.store.public.Postpone(ctx, p, backoff)
+	}
+	if err := m.requireInit(); err != nil {
+		return 0, 0, err
+	}
+	return m.retries.postpone(ctx, held, p, backoff)
 }
 
-func (q memoryRetries) Wake() <-chan struct{} { return q.wake }
+func (rs *memoryRetries) postpone(
+	ctx context.Context, held *claim, p inbox.Postponed, backoff func(attempts int) time.Duration,
+) (attempts int, wait time.Duration, err error) {
+	opts := optionsOf(ctx)
+	if err := rs.requireOwnRow(held, newRecord(p, opts)); err != nil { // Fail is not rolled back
+		return 0, 0, err
+	}
+	if attempts, err = rs.countPostponed(ctx, p, opts); err != nil {
+		return 0, 0, err
+	}
+	if wait = backoff(attempts); wait <= 0 {
+		return attempts, 0, nil
+	}
+	failed := newRecord(p, opts)
+	failed.fail(p.Error, attempts)
+	if err := rs.schedule(ctx, held, failed, wait); err != nil {
+		return 0, 0, err
+	}
+	rs.queue.listeners.scheduled(held, failed, wait)
+	return attempts, wait, nil
+}
 
-func (q memoryRetries) WakeUp() {
-	select {
-	case q.wake <- struct{}{}:
+func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *record, wait time.Duration) error {
+	if held != nil && !held.retry {
+		rejection := outboxstore.Rejection{Lease: held.lease, Error: failed.lastError.String, Delay: wait, Allowed: math.MaxInt32}
+		if n, err := rs.queue.of(held.key.Consumer).Reject(ctx, []outboxstore.Rejection{rejection}); n == 0 {
+			return errors.Join(inbox.ErrInFlight, err)
+		}
+		return nil
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if held == nil && rs.dedup.rows[identities(failed.key)[0]].taken() {
+		return nil
+	}
+	r, err := rs.failRetry(held, failed)
+	if err == nil {
+		r.receipt, r.due = "", time.Now().Add(wait)
+	}
+	return err
+}
+
+// failRetry stores the error and attempt count of a failed delivery in the retry queue. If held is
+// nil, the message came directly from a broker and is enqueued first. The caller holds the lock.
+func (rs *memoryRetries) failRetry(held *claim, failed *record) (*memoryRetry, error) {
+	r := rs.records.retrying[identities(failed.key)[0]]
+	switch {
+	case held == nil:
+		known := rs.records.retryingOrDead(identities(failed.key)[0])
+		if _, err := failed.compare(known); err != nil {
+			return nil, err
+		}
+		failed.inheritKey(known)
+		r = rs.enqueue(failed)
+	case r == nil || r.receipt != held.lease.Receipt:
+		return nil, inbox.ErrInFlight
 	default:
+		r.refineKey(failed)
 	}
+	r.lastError, r.attempts = failed.lastError, failed.attempts
+	return r, nil
 }
 
-// Claim leases due messages of the subscription's topic, at most one per ordering key.
-func (q memoryRetries) Claim(_ context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, _ error) {
-	q.store.mu.Lock()
-	defer q.store.mu.Unlock()
-	if q.store.isChanging(q.consumer) {
-		return nil, nil
+func (rs *memoryRetries) neverFailed(_ context.Context, held *claim) (bool, error) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	r := rs.records.retrying[identities(held.key)[0]]
+	return r != nil && r.receipt == held.lease.Receipt && !r.lastError.Valid, nil
+}
+
+// enqueue appends a record to the retry queue. If the queue already has the message, that entry
+// keeps its position and may get the new content; see inPlace.enqueue. The caller holds the lock.
+func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
+	id := identities(r.key)[0]
+	delete(rs.records.dead, id)
+	switch known := rs.records.retrying[id]; {
+	case known == nil:
+		retry := &memoryRetry{record: *r, due: time.Now(), after: rs.queue.lastAccepted[r.key.Consumer]}
+		retry.seq, retry.message = rs.records.nextSeq(), copyMessage(r.message)
+		rs.records.retrying[id] = retry
+	case !known.origin.Edited && (r.origin.KeyConfirmed || !bytes.Equal(known.message.Payload, r.message.Payload)):
+		known.key, known.topic, known.message, known.origin = r.key, r.topic, copyMessage(r.message), r.origin
 	}
-	now, heads, size := time.Now(), q.store.acceptedHeads(q.consumer), int64(0)
-	for _, r := range q.store.retriesOf(q.consumer) {
-		head, blocked := heads[r.orderingKey]
-		if blocked && head > 0 { // see and_in_order in stored.sql
-			blocked = head <= r.after && r.receipt == "" && !q.store.isScheduledAfter(q.consumer, head, r.due)
+	return rs.records.retrying[id]
+}
+
+// requireOwnRow returns [delivery.ErrIDTaken] if a failed delivery from a broker needs a separate row.
+func (rs *memoryRetries) requireOwnRow(held *claim, failed *record) error {
+	if held != nil || failed.direct {
+		return nil
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	failed.attempts = max(failed.attempts, 1)
+	_, err := failed.compare(rs.records.retryingOrDead(identities(failed.key)[0]))
+	return err
+}
+
+func (rs *memoryRetries) readCopy(_ context.Context, key inbox.Key) (c ident.Copy, _ error) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if known := rs.records.retryingOrDead(identities(key)[0]); known != nil {
+		c = known.copy()
+		c.Message = c.Message.Copy()
+	}
+	return c, nil
+}
+
+// Bury behaves like [Store.Bury].
+func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
+	opts := optionsOf(ctx)
+	failed := newDeadRecord(d, opts)
+	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
+		return err
+	}
+	held := heldBy(ctx, failed.key)
+	if held != nil && !held.belongsTo(m.shared.origin) {
+		return errors.Join(held.store.public.Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
+	}
+	return m.retries.bury(ctx, held, d, failed, opts)
+}
+
+func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, failed *record, opts callOptions) error {
+	hook, reserve, bury := newDeadHook(opts.DeadHook(ctx), d, failed, opts), rs.reserveUnhandled, rs.buryUnhandled
+	if held != nil && !held.retry {
+		reserve, bury = rs.reserveAccepted, rs.buryAccepted
+	}
+	var buryErr error
+	err := rs.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
+		if err := hook.checkProvisional(ctx, rs.requireFree); err != nil {
+			return err
 		}
-		if r.orderingKey != "" {
-			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
+		if err := reserve(ctx, held, failed); err != nil {
+			return err
 		}
-		due := !r.due.After(now) || r.orderingKey != "" && r.claims <= r.attempts && q.store.rows[identities(r.key)[0]].taken()
-		if blocked || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(q.topic, r.topic) {
-			continue
+		if err := rs.requireOwnRow(held, failed); err != nil {
+			return err
 		}
-		r.receipt, r.until = rand.Text(), now.Add(request.Lease)
-		r.claims++
-		e := r.envelope()
-		e.DueAt, e.Message.Metadata = r.due, rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
-		claimed = append(claimed, outboxstore.Claimed{
-			Lease: outboxstore.Lease{Seq: r.seq, Receipt: r.receipt}, Envelope: e, Attempt: r.claims, Rejections: r.attempts, Until: r.until,
-		})
-		if size += int64(len(e.Message.Payload)); len(claimed) == request.Limit || size >= request.MaxBytes {
-			break
+		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
+			original := inbox.Key{Consumer: d.Consumer, MessageID: id}
+			if err := original.Validate(); err != nil || rs.dedup.seen(ctx, original) {
+				return cmp.Or(err, delivery.ErrDuplicate)
+			}
 		}
-	}
-	return claimed, nil
-}
-
-// change calls fn on the retry that lease refers to. It returns the number of retries changed: 1,
-// or 0 if the lease is lost.
-func (q memoryRetries) change(lease outboxstore.Lease, fn func(*memoryRetry)) int {
-	q.store.mu.Lock()
-	defer q.store.mu.Unlock()
-	for _, r := range q.store.retries {
-		if r.seq == lease.Seq && r.receipt == lease.Receipt {
-			fn(r)
-			return 1
+		// Marking a message as dead cannot be rolled back here, so it follows the commit. Callbacks
+		// run in reverse order: this one runs after those of the hook, and before the reservation ends.
+		if err := uow.AfterCommit(ctx, func() { buryErr = bury(uow.Detach(ctx), held, failed) }); err != nil {
+			return err
 		}
+		return hook.run(ctx, rs.queue.tryBegin)
+	})
+	if err != nil {
+		return hook.blame(err)
 	}
-	return 0
-}
-
-func (q memoryRetries) Complete(_ context.Context, leases []outboxstore.Lease, _ bool) (n int, _ error) {
-	for _, lease := range leases {
-		n += q.change(lease, func(r *memoryRetry) { delete(q.store.retries, identities(r.key)[0]) })
+	if buryErr == nil {
+		rs.queue.listeners.buried(held, failed)
+		return hook.handling.Finish(ctx)
 	}
-	return n, nil
+	return buryErr
 }
 
-func (q memoryRetries) Renew(_ context.Context, leases []outboxstore.Lease, d time.Duration) (n int, _ error) {
-	for _, lease := range leases {
-		n += q.change(lease, func(r *memoryRetry) { r.until = time.Now().Add(d) })
+// requireFree behaves like [Store.requireFree].
+func (rs *memoryRetries) requireFree(ctx context.Context, key inbox.Key) error {
+	if err := unlessFresh(rs.queue.tryBegin(ctx, key)); err != nil {
+		return err
 	}
-	return n, nil
-}
-
-func (q memoryRetries) Release(_ context.Context, releases []outboxstore.Release) (n int, _ error) {
-	for _, release := range releases {
-		n += q.change(release.Lease, func(r *memoryRetry) { r.receipt, r.due = "", time.Now().Add(release.Delay) })
-	}
-	return n, nil
-}
-
-func (q memoryRetries) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
-	return q.Release(ctx, released(rejections))
-}
-
-// memoryParts implements [ident.PartStore] for a Memory.
-type memoryParts struct{ memory *Memory }
-
-func (p memoryParts) MarkSplitting(_ context.Context, consumer string) error {
-	p.memory.splitting.Store(consumer, true)
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.dedup.remove(rs.dedup.rowOf(key))
 	return nil
 }
 
-func (p memoryParts) IsSplitting(_ context.Context, consumer string) (bool, error) {
-	_, marked := p.memory.splitting.Load(consumer)
+// reserveAccepted checks that held is still the lease of a message that Accept stored, and extends
+// that lease beyond the dead hook's timeout.
+func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *claim, _ *record) error {
+	if n, err := rs.queue.of(held.key.Consumer).Renew(ctx, []outboxstore.Lease{held.lease}, time.Minute); n == 0 {
+		return errors.Join(inbox.ErrInFlight, err)
+	}
+	return nil
+}
+
+// buryAccepted marks a message that Accept stored as dead, if held is still its lease.
+func (rs *memoryRetries) buryAccepted(ctx context.Context, held *claim, r *record) error {
+	return rs.queue.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
+		delete(rs.records.dead, identities(held.key)[0])
+		r.key, r.message, r.origin = held.key, e.Message, rowformat.Origin{}
+		rs.records.markDead(r, e)
+	})
+}
+
+// reserveUnhandled inserts an inbox row for the message, which buryUnhandled removes again. It
+// returns an error if the message is processed, accepted or being handled.
+func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *claim, r *record) error {
+	if err := unlessFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil || held == nil {
+		return err
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if retry := rs.records.retrying[identities(held.key)[0]]; retry == nil || retry.receipt != held.lease.Receipt {
+		return inbox.ErrInFlight
+	}
+	return nil
+}
+
+// buryUnhandled marks a message that reserveUnhandled has reserved as dead.
+func (rs *memoryRetries) buryUnhandled(_ context.Context, held *claim, r *record) error {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.dedup.remove(rs.dedup.rowOf(r.confirmedKey()))
+	if r.movedFrom != "" {
+		id := messageIdentity(r.key.Consumer, r.movedFrom)
+		if rs.records.retryingOrDead(id) == nil {
+			return inbox.ErrInFlight
+		}
+		delete(rs.records.retrying, id)
+		delete(rs.records.dead, id)
+	}
+	if held != nil || r.origin.Broker {
+		retry, err := rs.failRetry(held, r)
+		if err != nil {
+			return err
+		}
+		r = &retry.record
+	}
+	rs.records.markDead(r, r.envelope())
+	return nil
+}
+
+// replay makes a dead message pending again and reports whether it did so.
+func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued bool, err error) {
+	id := identities(d.key)[0]
+	if d.origin.Broker {
+		rs.mu.Lock()
+		defer rs.mu.Unlock()
+		row, current := rs.dedup.rowOf(d.confirmedKey()), rs.records.dead[id]
+		if row.taken() || current == nil || current.seq != d.seq {
+			return false, nil
+		}
+		rs.enqueue(&d.record).attempts = 0
+		delete(rs.records.failures, id)
+		return true, nil
+	}
+	e := d.row().Envelope
+	e.Topic, e.DueAt = cmp.Or(e.Topic, d.key.Consumer), time.Now()
+	e.Message.Metadata = rowformat.TextMetadata(e.Message.Metadata) // the queue accepts only text
+	err = rs.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
+		results, err := rs.queue.appendStored(ctx, d.key.Consumer, []outboxstore.Envelope{e})
+		if requeued = err == nil && results[0].Outcome == outboxstore.Enqueued; requeued {
+			rs.forget(id)
+		}
+		return err
+	})
+	return requeued, err
+}
+
+// memoryParts implements [ident.PartStore] for a Memory. It holds the marked consumers.
+type memoryParts struct{ splitting sync.Map }
+
+func (p *memoryParts) MarkSplitting(_ context.Context, consumer string) error {
+	p.splitting.Store(consumer, true)
+	return nil
+}
+
+func (p *memoryParts) IsSplitting(_ context.Context, consumer string) (bool, error) {
+	_, marked := p.splitting.Load(consumer)
 	return marked, nil
 }
 
 // KeepRemainder does nothing, because a Memory does not survive a crash.
-func (memoryParts) KeepRemainder(context.Context, inbox.Postponed, delivery.Details, time.Duration) error {
+func (*memoryParts) KeepRemainder(context.Context, inbox.Postponed, delivery.Details, time.Duration) error {
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
@@ -43,7 +42,11 @@ import (
 // Except on SQLite, Cancel waits about 300 ms before it reports a claimed message as running, because
 // a lease renewal also locks the message.
 func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
-	return s.change(ctx, changeRequest{consumer: consumer, id: messageID, cancel: true})
+	r := changeRequest{consumer: consumer, id: messageID, cancel: true}
+	if err := errors.Join(r.validate(), s.Validate()); err != nil {
+		return inbox.ChangeResult{}, err
+	}
+	return s.operator.change(ctx, r)
 }
 
 // Reschedule sets the due time of a consumer's stored message that is pending, scheduled or
@@ -54,18 +57,27 @@ func (s *Store) Cancel(ctx context.Context, consumer, messageID string) (inbox.C
 //
 // Messages from a broker overtake an accepted message that has not run yet, until its new due time.
 func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
-	result, err := s.change(ctx, changeRequest{consumer: consumer, id: messageID, due: due})
+	r := changeRequest{consumer: consumer, id: messageID, due: due}
+	if err := errors.Join(r.validate(), s.Validate()); err != nil {
+		return inbox.ChangeResult{}, err
+	}
+	return s.operator.rescheduleCopies(ctx, r)
+}
+
+// rescheduleCopies reschedules a message, and the rows that hold it under other IDs.
+func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
+	result, err := s.change(ctx, r)
 	if err != nil || !result.InTime {
 		return result, err
 	}
 	var ids []string
-	err = s.optional.cancel.Do(ctx, func(ctx context.Context, _ optional.Tx) (err error) {
-		ids, err = s.copyIDs(ctx, consumer, messageID)
+	err = s.facts.marks.Do(ctx, func(ctx context.Context, _ optional.Tx) (err error) {
+		ids, err = s.facts.copyIDs(ctx, r.consumer, r.id)
 		return err
 	})
 	for _, id := range ids { // a copy would otherwise run early
 		if err == nil {
-			_, err = s.change(ctx, changeRequest{consumer: consumer, id: id, due: due})
+			_, err = s.change(ctx, changeRequest{consumer: r.consumer, id: id, due: r.due})
 		}
 	}
 	return result, err
@@ -128,23 +140,20 @@ type tooLateError inbox.State
 
 func (e tooLateError) Error() string { return "the message is " + string(e) }
 
-func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
-	if err := errors.Join(r.validate(), s.Validate()); err != nil {
-		return result, err
-	}
+func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
 	var timeout error
 	try := func() error {
-		return s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		return s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 			if err := tx.Require(ctx); err != nil {
 				return err
 			}
-			c, err := s.readCopies(ctx, tx, r.consumer, r.id)
+			c, err := s.facts.readCopies(ctx, tx, r.consumer, r.id)
 			if err != nil {
 				return err
 			}
 			state := c.state()
 			result = r.unchanged(state)
-			if state == inbox.StateRunning && timeout == nil && tx.Has("unclaim") {
+			if state == inbox.StateRunning && timeout == nil && s.sql.unclaim {
 				state = c.stateIfUnclaimed(func(fact) bool { return true }) // unclaim decides
 			}
 			// A message without an inbox row is not deduplicated under its consumer's new name,
@@ -156,10 +165,10 @@ func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.Chang
 				return timeout
 			}
 			result = r.changed(state)
-			return s.withLockWait(ctx, tx, s.lockWait, func() error { return s.applyChange(ctx, tx, r, c) })
+			return s.withLockWait(ctx, tx, s.dedup.lockWait, func() error { return s.applyChange(ctx, tx, r, c) })
 		}, uow.At(sql.LevelReadCommitted))
 	}
-	if err = untilStable(try); s.work.Class(err) == dialect.LockTimeout {
+	if err = untilStable(try); s.db.Work().Class(err) == dialect.LockTimeout {
 		timeout = err // a handler may have claimed and locked the row, so read the state again
 		err = try()
 	}
@@ -172,8 +181,8 @@ func (s *Store) change(ctx context.Context, r changeRequest) (result inbox.Chang
 	return result, nil
 }
 
-func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *copies) error {
-	s.wakeAfterCommit(ctx, r.consumer)
+func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeRequest, c *copies) error {
+	s.queue.wakeAfterCommit(ctx, r.consumer)
 	if r.cancel {
 		return s.cancelPending(ctx, tx, c)
 	}
@@ -190,30 +199,17 @@ func (s *Store) applyChange(ctx context.Context, tx optional.Tx, r changeRequest
 		}
 	}
 	if due > now {
-		return s.leaveBacklog(ctx, r.consumer, r.id)
+		return s.retries.failures.leaveBacklog(ctx, r.consumer, r.id)
 	}
 	return nil
 }
 
-// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The commit
-// of a joined transaction cannot be observed, so they then rely on repeated notifications or a poll.
-func (s *Store) wakeAfterCommit(ctx context.Context, consumer string) {
-	err := s.work.AfterEnd(ctx, func(committed bool) {
-		if committed {
-			s.wakeEverywhere(ctx, consumer)
-		}
-	})
-	if errors.Is(err, uow.ErrJoined) {
-		notify.Of(s.work).AnnounceUncommitted(ctx, consumer, rowformat.RetryQueue(consumer))
-	}
-}
-
 // cancelPending cancels a message that was pending, scheduled or retrying when c was read.
-func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) error {
+func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copies) error {
 	// Postpone and Bury lock the failure count first. The same order prevents deadlocks. Deleting a
 	// missing count would lock a gap at Repeatable Read on MySQL and MariaDB.
 	if c.failure != nil {
-		if _, err := s.runner().Exec(ctx, "forget", c.consumer, c.id); err != nil {
+		if _, err := s.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -222,7 +218,7 @@ func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) er
 	}
 	if c.failure == nil {
 		// If the message has failed in the meantime, start again to keep the lock order.
-		rows, err := s.facts(ctx, c.id)
+		rows, err := s.facts.read(ctx, c.id)
 		if err != nil || rows.copiesOf(c.consumer, c.id, nil).failure != nil {
 			return cmp.Or(err, errUnstable)
 		}
@@ -239,14 +235,14 @@ func (s *Store) cancelPending(ctx context.Context, tx optional.Tx, c *copies) er
 
 // reserveKey inserts an inbox row for the message id, which is being canceled. It also cancels an
 // accepted duplicate, which would otherwise run instead of the message.
-func (s *Store) reserveKey(ctx context.Context, id string, key inbox.Key) error {
-	switch state, first, err := s.begin(ctx, key); {
-	case s.work.Class(err) == dialect.LockTimeout, state == stateLeased:
+func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) error {
+	switch state, first, err := s.dedup.begin(ctx, key); {
+	case s.db.Work().Class(err) == dialect.LockTimeout, state == stateLeased:
 		return tooLateError(inbox.StateRunning)
 	case err != nil, state == stateFresh:
 		return err
 	case first != "" && first != id:
-		if err := requireInTime(s.Cancel(ctx, key.Consumer, first)); err != nil || first == key.MessageID {
+		if err := requireInTime(s.change(ctx, changeRequest{consumer: key.Consumer, id: first, cancel: true})); err != nil || first == key.MessageID {
 			return err
 		}
 		key.IdempotencyKey = "" // the duplicate's inbox row has the key
@@ -269,7 +265,7 @@ func requireInTime(result inbox.ChangeResult, err error) error {
 
 // markCanceled finishes row seq as the canceled message, and deletes the message's row in the other
 // queue. The caller has locked the rows, and has inserted an inbox row if c has none.
-func (s *Store) markCanceled(ctx context.Context, tx optional.Tx, c *copies, seq int64) error {
+func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copies, seq int64) error {
 	from := stateProcessed
 	if c.ledger != nil {
 		from = c.ledger.state
@@ -293,16 +289,16 @@ func (s *Store) markCanceled(ctx context.Context, tx optional.Tx, c *copies, seq
 }
 
 // deleteOthers deletes the queued rows of c, except row seq.
-func (s *Store) deleteOthers(ctx context.Context, c *copies, seq int64) (err error) {
+func (s *sqlOperator) deleteOthers(ctx context.Context, c *copies, seq int64) (err error) {
 	rows := c.queued()
 	for _, other := range rows {
 		switch {
 		case other.Seq == seq:
 		case slices.ContainsFunc(rows, func(f *fact) bool { return f.Seq == seq && f.queue == other.queue }):
 			// Only a dead row can share the queue; see superseded in dialect/mysql/dead.sql.
-			_, err = s.consumers(ctx, "discard_dead", seqList(other.Seq))
+			_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(other.Seq))
 		default:
-			_, err = s.runner().Exec(ctx, "unpostpone", other.queue, c.id)
+			_, err = s.db.Exec(ctx, "unpostpone", other.queue, c.id)
 		}
 		if err != nil {
 			return err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -14,10 +13,7 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // copies holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
@@ -172,31 +168,6 @@ func untilStable(try func() error) (err error) {
 	return err
 }
 
-// readCopies reads a message's rows and their marks, without locks.
-func (s *Store) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*copies, error) {
-	if _, current := s.transitions.(inPlace); !current || !s.has("find_message") {
-		return nil, fmt.Errorf("dialect %s needs find.sql, lifecycle.sql and retry.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
-	}
-	rows, err := s.facts(ctx, id)
-	if err == nil {
-		err = rows.readMarks(ctx, tx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	renames, err := s.readRenames(ctx)
-	return rows.copiesOf(consumer, id, renames), err
-}
-
-func (s *Store) readRenames(ctx context.Context) (renameTimes, error) {
-	markers, err := s.facts(ctx, rowformat.RenameMarker)
-	renames := renameTimes{}
-	for _, marker := range markers {
-		renames[marker.Consumer] = marker.at
-	}
-	return renames, err
-}
-
 // stateIfUnclaimed returns the state that the message has without the leases of the selected rows.
 func (c *copies) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 	rows := slices.Clone(c.all)
@@ -210,9 +181,9 @@ func (c *copies) stateIfUnclaimed(selected func(fact) bool) inbox.State {
 
 // lockQueued locks the rows of both queues, and ends their leases. It returns a tooLateError if a
 // delivery has started.
-func (s *Store) lockQueued(ctx context.Context, tx optional.Tx, c *copies) error {
+func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *copies) error {
 	for _, row := range c.queued() {
-		if row.state != recordLeased || !tx.Has("unclaim") {
+		if row.state != recordLeased || !s.sql.unclaim {
 			continue
 		}
 		switch ended, err := s.unclaim(ctx, tx, c, row.Seq); {
@@ -237,7 +208,7 @@ const (
 
 // unclaim ends the lease of row seq, unless its delivery has started. It returns errUnstable if the
 // message has changed since c was read, for example because the subscriber has released it.
-func (s *Store) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int64) (ended bool, err error) {
+func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
 		if n, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix); err != nil || n > 0 {
 			return err == nil, err
@@ -245,7 +216,7 @@ func (s *Store) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int6
 		if err := s.lockCopies(ctx, tx, c, nil); err != nil {
 			return false, err
 		}
-		if retries == unclaimRetries || s.work.Dialect().Name == dialect.SQLite.Name {
+		if retries == unclaimRetries || s.db.Work().Dialect().Name == dialect.SQLite.Name {
 			return false, nil
 		}
 		if !timeutil.Sleep(ctx, unclaimBackoff<<retries) {
@@ -256,7 +227,7 @@ func (s *Store) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int6
 
 // lockCopies locks the given rows of c and loads their origins. It returns errUnstable if the
 // message has changed since c was read.
-func (s *Store) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows []*fact) error {
+func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows []*fact) error {
 	for _, row := range rows {
 		var metadata string
 		if found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata); err != nil || !found {
@@ -264,7 +235,7 @@ func (s *Store) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows 
 		}
 		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
 	}
-	again, err := s.facts(ctx, c.id)
+	again, err := s.facts.read(ctx, c.id)
 	if err != nil {
 		return err
 	}
@@ -279,74 +250,14 @@ func (s *Store) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows 
 
 // withLockWait calls fn with the lock timeout set to wait. If fn fails, the
 // rollback restores the setting. A dialect without the statement uses the connection's timeout.
-func (s *Store) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
-	if !tx.Has("lock_wait") {
-		return fn()
-	}
+func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait time.Duration, fn func() error) error {
 	var before string
-	if _, err := tx.Row(ctx, "lock_wait", []any{lockTimeout(wait)}, &before); err != nil {
+	if _, err := tx.Row(ctx, s.sql.lockWait, []any{lockTimeout(wait)}, &before); err != nil {
 		return err
 	}
 	if err := fn(); err != nil {
 		return err
 	}
-	_, err := tx.Row(ctx, "lock_wait", []any{before}, new(string))
-	return err
-}
-
-// A canceled or erased row has the state 'processed'. Its mark, a row in inbox_stored_marks,
-// distinguishes it from a message that a handler has processed.
-const recordProcessed = "processed"
-
-// readMarks sets canceledAt and Erased in the marked rows.
-func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
-	seqs, bySeq := []int64{}, map[int64]*fact{}
-	for i, f := range rows {
-		if f.state == recordProcessed {
-			seqs, bySeq[f.Seq] = append(seqs, f.Seq), &rows[i]
-		}
-	}
-	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
-		var seq, erased int64
-		var canceled storage.Time
-		if err := scan(&seq, &canceled, &erased); err != nil {
-			return err
-		}
-		f := bySeq[seq]
-		f.canceledAt, f.Erased = canceled.UTC(), erased == 1 && f.LastError == ""
-		return nil
-	})
-}
-
-// readMarksIfAvailable is like readMarks, but does nothing if the store cannot read marks.
-func (s *Store) readMarksIfAvailable(ctx context.Context, rows facts) error {
-	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == recordProcessed }) {
-		return nil
-	}
-	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, rows.readMarks))
-}
-
-// hideErased corrects the Accept results for duplicates of erased messages, and of canceled
-// messages whose content is purged. The empty payload would otherwise be reported as a conflict.
-func (s *Store) hideErased(ctx context.Context, results []outboxstore.Result) error {
-	var rows facts
-	for _, r := range results {
-		if r.Conflict && len(r.Envelope.Message.Payload) == 0 {
-			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
-		}
-	}
-	if len(rows) == 0 {
-		return nil
-	}
-	err := s.readMarksIfAvailable(ctx, rows)
-	erased := map[int64]bool{}
-	for _, f := range rows {
-		erased[f.Seq] = erased[f.Seq] || f.Erased || !f.canceledAt.IsZero()
-	}
-	for i, r := range results {
-		if e := r.Envelope; erased[r.Seq] {
-			results[i] = identityOnly(inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
-		}
-	}
+	_, err := tx.Row(ctx, s.sql.lockWait, []any{before}, new(string))
 	return err
 }

@@ -1,11 +1,9 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -13,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -90,7 +89,10 @@ var ErrNoRow = errors.New("inboxstore: message not found")
 // [Store.ReadDead] to get them. A dead message that was later redelivered and processed is not
 // listed.
 func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, error) {
-	rows, err := inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) { return s.listDead(ctx, f, false) },
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	rows, err := inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) { return s.operator.listDead(ctx, f, false) },
 		func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: list dead messages: %w", err)
@@ -100,7 +102,10 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 
 // ReadDead returns the dead message with row number seq, including its payload, or [ErrNoRow].
 func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
-	rows, err := s.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
+	if err := s.Validate(); err != nil {
+		return DeadRow{}, err
+	}
+	rows, err := s.operator.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
 	case err != nil:
 		return DeadRow{}, fmt.Errorf("inboxstore: read dead message: %w", err)
@@ -110,14 +115,14 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	return rows[0], nil
 }
 
-func (s *Store) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
-	if err := errors.Join(f.prepare(), s.Validate()); err != nil {
+func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
+	if err := f.prepare(); err != nil {
 		return nil, err
 	}
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	err = s.runner().Read(ctx, func(ctx context.Context) error {
+	err = s.db.Read(ctx, func(ctx context.Context) error {
 		found = nil
-		return s.runner().Each(ctx, "list_dead", args, func(scan func(...any) error) error {
+		return s.db.Each(ctx, "list_dead", args, func(scan sqlrun.Scan) error {
 			row, err := scanDead(scan)
 			found = append(found, row)
 			return err
@@ -126,7 +131,7 @@ func (s *Store) listDead(ctx context.Context, f DeadFilter, payload bool) (found
 	return found, err
 }
 
-func scanDead(scan func(...any) error) (row DeadRow, err error) {
+func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 	var (
 		id, metadata                 string
 		key, ordering, ctype, source *string
@@ -150,10 +155,15 @@ func scanDead(scan func(...any) error) (row DeadRow, err error) {
 // them. Each message gets a full set of attempts and is placed last among the messages with its
 // ordering key. A message that is no longer dead, or is a known duplicate, is not changed.
 func (s *Store) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, consumers, err := s.operateDead(ctx, seqs, func(ctx context.Context, seqs []int64) ([]string, error) {
-		return s.transitions.replay(ctx, seqs)
-	})
-	s.wakeEverywhere(ctx, consumers...)
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+	return s.operator.replayDead(ctx, seqs...)
+}
+
+func (s *sqlOperator) replayDead(ctx context.Context, seqs ...int64) (Changed, error) {
+	changed, consumers, err := s.operateDead(ctx, seqs, s.retries.transitions.replay)
+	s.queue.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
 
@@ -209,8 +219,15 @@ func replayPage(
 // DiscardDead deletes dead messages. A message that is no longer dead is skipped and does not count
 // as changed.
 func (s *Store) DiscardDead(ctx context.Context, seqs ...int64) (Changed, error) {
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+	return s.operator.discardDead(ctx, seqs...)
+}
+
+func (s *sqlOperator) discardDead(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, _, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
-		return s.consumers(ctx, "discard_dead", seqList(page...))
+		return queryConsumers(ctx, s.db, "discard_dead", seqList(page...))
 	})
 	return changed, err
 }
@@ -227,10 +244,7 @@ type deadOperation func(ctx context.Context, seqs []int64) (consumers []string, 
 
 // operateDead runs an operation on the given rows, in transactions of at most MaxPage rows. It
 // returns the consumers whose rows were changed.
-func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOperation) (total Changed, consumers []string, err error) {
-	if err := s.Validate(); err != nil {
-		return total, nil, err
-	}
+func (s *sqlOperator) operateDead(ctx context.Context, seqs []int64, operation deadOperation) (total Changed, consumers []string, err error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total.Asked = len(seqs)
 	for page := range slices.Chunk(seqs, MaxPage) {
@@ -247,15 +261,15 @@ func (s *Store) operateDead(ctx context.Context, seqs []int64, operation deadOpe
 
 // operatePage runs an operation in one transaction and returns the consumer of each changed row.
 // After a lock timeout, it divides the page, and skips the single rows that time out.
-func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOperation) (changed []string, err error) {
-	err = s.runner().Own(ctx, func(ctx context.Context) (err error) {
+func (s *sqlOperator) operatePage(ctx context.Context, page []int64, operation deadOperation) (changed []string, err error) {
+	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
 		changed, err = operation(ctx, page)
 		return err
 	})
 	switch {
 	case err == nil:
 		return changed, nil
-	case s.work.Class(err) != dialect.LockTimeout:
+	case s.db.Work().Class(err) != dialect.LockTimeout:
 		return nil, err
 	case len(page) == 1:
 		return nil, nil
@@ -274,17 +288,6 @@ func (s *Store) operatePage(ctx context.Context, page []int64, operation deadOpe
 // divide splits a page that has a locked row into up to 32 parts. Halves would take fewer statements,
 // but each division waits for another lock timeout.
 func divide(page []int64) [][]int64 { return slices.Collect(slices.Chunk(page, (len(page)+31)/32)) }
-
-// consumers runs a statement that returns consumer names.
-func (s *Store) consumers(ctx context.Context, name string, args ...any) (consumers []string, err error) {
-	err = s.runner().Each(ctx, name, args, func(scan func(...any) error) error {
-		var consumer string
-		err := scan(&consumer)
-		consumers = append(consumers, consumer)
-		return err
-	})
-	return consumers, err
-}
 
 // onPage applies an operation to one page of the messages that match filter. If nothing on a full
 // page changes, it moves on to the next page, so that a caller that loops makes progress.
@@ -314,126 +317,3 @@ func onPage[Row any](
 
 func deadNumber(row DeadRow) int64       { return row.Seq }
 func waitingNumber(row WaitingRow) int64 { return row.Seq }
-
-// Edit describes the changes that [Store.EditDead] applies to a dead message.
-type Edit = inbox.Edit
-
-// EditDead changes the payload or metadata of a dead message and replays it under the same ID, as
-// [Store.ReplayDead] does. If the message cannot be replayed, nothing is changed.
-//
-// A copy of the unedited message is saved with the editor's name. [Store.Find] reports the row
-// number of that copy, and [Store.ReadEdited] reads it. [Store.Purge] deletes it after 30 days plus
-// [Retention.Stored], or never if Retention.Stored is zero or negative.
-func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
-	changed := Changed{Asked: 1}
-	if err := errors.Join(validateEdit(ctx, s.ReadDead, seq, m), s.Validate()); err != nil {
-		return Changed{}, err
-	}
-	if !s.has("edit") {
-		return Changed{}, fmt.Errorf("inboxstore: dialect %s has no edit.sql, which EditDead requires: %w", s.work.Dialect().Name, errors.ErrUnsupported)
-	}
-	var consumers []string
-	err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-		if err := s.edit(ctx, seq, m, text); err != nil {
-			return err
-		}
-		if consumers, err = s.transitions.replay(ctx, []int64{seq}); err == nil && len(consumers) == 0 {
-			err = errNotReplayable
-		}
-		return err
-	})
-	switch {
-	case errors.Is(err, errNotReplayable), s.work.Class(err) == dialect.LockTimeout:
-		return changed, nil
-	case err != nil:
-		return changed, fmt.Errorf("inboxstore: edit: %w", err)
-	}
-	changed.Changed = 1
-	s.wakeEverywhere(ctx, consumers[0])
-	return changed, nil
-}
-
-// validateEdit validates an edit. It does not check metadata entries that are copied unchanged from
-// the dead message, because they may hold binary data that would fail the check.
-func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRow, error), seq int64, e Edit) error {
-	if err := e.Validate(); err == nil || e.Metadata == nil {
-		return err
-	}
-	if row, err := read(ctx, seq); err == nil {
-		e.Metadata = maps.Clone(e.Metadata)
-		maps.DeleteFunc(e.Metadata, func(key, value string) bool {
-			stored, found := row.Envelope.Message.Metadata[key]
-			return found && stored == value
-		})
-	}
-	return e.Validate()
-}
-
-// errNotReplayable rolls back an edit whose message cannot be replayed.
-var errNotReplayable = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
-
-// edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
-func (s *Store) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
-	switch dead, err := s.runner().Exec(ctx, "hold_dead", seq); {
-	case err != nil:
-		return err
-	case dead == 0:
-		return errNotReplayable
-	}
-	r, err := s.deadRecord(ctx, seq)
-	if err != nil {
-		return err
-	}
-	r.edit(m)
-	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
-	return storage.EditStatements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
-		return s.runner().Exec(ctx, statement, args...)
-	}}.Apply(seq, m, text)
-}
-
-// deadRecord loads the ID and metadata of a dead message. It reuses the SQL statement that lists
-// dead messages, because every dialect has it.
-func (s *Store) deadRecord(ctx context.Context, seq int64) (*record, error) {
-	var r record
-	var metadata string
-	skip := new(any)
-	_, err := s.runner().Row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
-		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
-	if err != nil || r.seq != seq {
-		return nil, cmp.Or(err, errNotReplayable)
-	}
-	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
-	return &r, nil
-}
-
-// EditedRow is the saved original of a dead message that was edited and replayed.
-type EditedRow struct {
-	// DeadRow is the original message. Its DiedAt field holds the time of the edit.
-	DeadRow
-	// By names the person who edited the message.
-	By string
-}
-
-// ReadEdited returns the original of a message that [Store.EditDead] changed. seq is the row number
-// of the saved original. ReadEdited returns [ErrNoRow] if there is no such row.
-func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
-	var row EditedRow
-	if !s.has("read_as_was") {
-		return row, errors.Join(s.Validate(), ErrNoRow)
-	}
-	found := false
-	err := s.runner().Read(ctx, func(ctx context.Context) error {
-		return s.runner().Each(ctx, "read_as_was", []any{seq, rowformat.OriginalMark}, func(scan func(...any) error) (err error) {
-			row.DeadRow, err = scanDead(scan)
-			row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
-			return err
-		})
-	})
-	switch {
-	case err != nil:
-		return row, fmt.Errorf("inboxstore: read original of edited message: %w", err)
-	case !found:
-		return row, ErrNoRow
-	}
-	return row, nil
-}

@@ -64,10 +64,21 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	return result, err
 }
 
+// erase is like Erase, but also erases the copies of sources; see [erasure.Inbox].
+func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, []erasure.Message, error) {
+	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
+		return inbox.EraseResult{}, nil, err
+	}
+	run := &eraser{op: s.operator, erasure: e, sources: sources, caller: callerOf(ctx, s.work, e), seen: map[holder]bool{}, unattributed: map[holder]bool{}}
+	result, err := run.result(run.all(ctx))
+	result.Unattributed = len(run.unattributed)
+	return result, run.unverified, err
+}
+
 // eraser is the state of one call of Store.Erase.
 type eraser struct {
 	eraseProgress
-	store   *Store
+	op      *sqlOperator
 	erasure inbox.Erasure
 	caller  caller
 	seen    map[holder]bool // a message can have rows in several places
@@ -88,15 +99,14 @@ type lockedMessage struct {
 // all erases the selected messages. The work in the transaction of ctx comes last, because its locks
 // could block the separate transactions.
 func (r *eraser) all(ctx context.Context) error {
-	s := r.store
-	apart := optional.Apart(ctx, s.work)
+	apart := optional.Apart(ctx, r.op.db.Work())
 	if err := r.others(apart); err != nil {
 		return err
 	}
-	if optional.InTransaction(ctx, s.work) && !optional.InTransaction(apart, s.work) {
+	if optional.InTransaction(ctx, r.op.db.Work()) && !optional.InTransaction(apart, r.op.db.Work()) {
 		r.locked = 0
 		for _, m := range r.blocked {
-			if err := r.count(r.eraseAsCaller(m, s.lockWait)); err != nil {
+			if err := r.count(r.eraseAsCaller(m, r.op.dedup.lockWait)); err != nil {
 				return err
 			}
 		}
@@ -111,34 +121,32 @@ func (r *eraser) all(ctx context.Context) error {
 
 // others erases the selected messages, except those of the calling handler.
 func (r *eraser) others(ctx context.Context) error {
-	if err := r.store.optional.cancel.Require(ctx); err != nil {
+	if err := r.op.facts.marks.Require(ctx); err != nil {
 		return err
 	}
 	if r.erasure.MessageID != "" {
 		return r.byID(ctx)
 	}
-	stored := "scan_messages"
-	queries, _ := r.store.work.Dialect().Load("inbox_erase.sql") // the scan reports an error of Load
-	if queries[stored] == "" {
-		stored = "scan_stored"
-	}
-	for _, statement := range []string{stored, "scan_failures", "scan_attempts"} {
+	for _, statement := range []string{r.op.sql.scanStored, "scan_failures", "scan_attempts"} {
 		if err := r.eraseScanned(ctx, statement); err != nil {
 			return err
 		}
 	}
-	if r.erasure.DryRun || queries["scan_processed"] == "" { // marks are not counted
+	if r.erasure.DryRun || !r.op.sql.scanProcessed { // marks are not counted
 		return nil
 	}
 	return r.markProcessed(ctx)
 }
 
 // eraseTx runs the statements of inbox_erase.sql and inbox_cancel.sql in one transaction.
-type eraseTx struct{ erase, cancel optional.Tx }
+type eraseTx struct {
+	erase, cancel optional.Tx
+	sql           *operatorStatements
+}
 
-func (s *Store) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx) error, opts ...uow.Option) error {
-	return s.optional.erase.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
-		return s.optional.cancel.Do(ctx, func(ctx context.Context, cancel optional.Tx) error { return fn(ctx, eraseTx{erase, cancel}) })
+func (s *sqlOperator) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx) error, opts ...uow.Option) error {
+	return s.erasing.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
+		return s.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error { return fn(ctx, eraseTx{erase, cancel, &s.sql}) })
 	}, opts...)
 }
 
@@ -164,8 +172,8 @@ func (r *eraser) byID(ctx context.Context) error {
 	}
 	var consumers []string
 	id := r.erasure.MessageID
-	err := r.store.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		c, err := r.store.readCopies(ctx, tx.cancel, "", id)
+	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		c, err := r.op.facts.readCopies(ctx, tx.cancel, "", id)
 		if err != nil {
 			return err
 		}
@@ -193,8 +201,8 @@ func (r *eraser) byID(ctx context.Context) error {
 // reused erases the "reused-" rows that hold other payloads with the message's ID.
 func (r *eraser) reused(ctx context.Context) error {
 	var found []holder
-	err := r.store.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
-		found, err = r.store.reusedOf(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
+	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) (err error) {
+		found, err = r.op.facts.reusedOf(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
 		return err
 	}, uow.ReadOnly())
 	for _, m := range found {
@@ -207,20 +215,19 @@ func (r *eraser) reused(ctx context.Context) error {
 
 // copies erases the rows that hold the message under an ID with a digest.
 func (r *eraser) copies(ctx context.Context) error {
-	s := r.store
-	if !s.has("find_copies") {
+	if r.op.facts.findCopies == sqlrun.Skip {
 		return nil
 	}
 	var found []holder
-	err := s.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
+	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
 		found = nil
-		queues, err := s.consumers(ctx, "consumers")
+		queues, err := queryConsumers(ctx, r.op.db, "consumers")
 		for i, queue := range queues {
 			queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
 		}
 		slices.Sort(queues)
 		for _, consumer := range slices.Compact(queues) {
-			ids, err := s.copyIDs(ctx, consumer, r.erasure.MessageID)
+			ids, err := r.op.facts.copyIDs(ctx, consumer, r.erasure.MessageID)
 			if err != nil {
 				return err
 			}
@@ -267,7 +274,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 		if statement == "scan_messages" || statement == "scan_stored" {
 			args = []any{r.erasure.Tenant, last.seq, erasePage}
 		}
-		page, err := optional.Query(ctx, r.store.optional.erase, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
+		page, err := optional.Query(ctx, r.op.erasing, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.selected}
 			if statement == "scan_messages" {
 				dest = append(dest, &row.metadata)
@@ -315,7 +322,7 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 	if r.caller.yieldsTo(m) {
 		return r.eraseOrYield(ctx, m)
 	}
-	plan, err := r.eraseMessage(ctx, e, m, r.store.lockWait)
+	plan, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 	if r.isLocked(err) {
 		r.blocked = append(r.blocked, lockedMessage{m, plan})
 	}
@@ -336,7 +343,7 @@ func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, 
 }
 
 func (r *eraser) isLocked(err error) bool {
-	return r.store.work.Class(err) == dialect.LockTimeout || errors.Is(err, errUnstable)
+	return r.op.db.Work().Class(err) == dialect.LockTimeout || errors.Is(err, errUnstable)
 }
 
 // count records the result of erasing one message. It returns err, unless the message was locked.
@@ -354,11 +361,10 @@ func (r *eraser) count(plan erasePlan, err error) error {
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
 func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wait time.Duration) (plan erasePlan, err error) {
-	s := r.store
 	err = untilStable(func() error {
-		return s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		return r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
-			c, err := s.readCopies(ctx, tx.cancel, m.consumer, m.id)
+			c, err := r.op.facts.readCopies(ctx, tx.cancel, m.consumer, m.id)
 			if err != nil {
 				return err
 			}
@@ -369,7 +375,7 @@ func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wa
 			if plan, err = r.plan(ctx, tx, c, attempts[m.consumer]); err != nil || e.DryRun || !plan.writes() {
 				return err
 			}
-			return s.withLockWait(ctx, tx.cancel, wait, func() error { return s.applyErasure(ctx, tx, e, c, plan) })
+			return r.op.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, c, plan) })
 		}, eraseOption(e))
 	})
 	if !plan.isEmpty() { // another row, an attempt or an outbox message has shown the tenant
@@ -387,16 +393,6 @@ func eraseOption(e inbox.Erasure) uow.Option {
 }
 
 // The tenant is not sent to the broker, so the inbox's copy of an outbox message often has none.
-
-func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, []erasure.Message, error) {
-	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
-		return inbox.EraseResult{}, nil, err
-	}
-	run := &eraser{store: s, erasure: e, sources: sources, caller: callerOf(ctx, s.work, e), seen: map[holder]bool{}, unattributed: map[holder]bool{}}
-	result, err := run.result(run.all(ctx))
-	result.Unattributed = len(run.unattributed)
-	return result, run.unverified, err
-}
 
 // sourceOf returns the tenant's outbox messages that have the ID of an inbox row, or nil.
 func (r *eraser) sourceOf(id string) *erasure.Source {
@@ -440,13 +436,10 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 // matches reports whether the stored rows of a message have the payload of source. If the message
 // was edited, only its original has that payload.
 func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*fact) (bool, error) {
-	if !tx.erase.Has("payload") {
-		return false, nil
-	}
 	all := len(rows) > 0
 	for _, row := range rows {
 		var same bool
-		err := tx.erase.Each(ctx, "payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
+		err := tx.erase.Each(ctx, tx.sql.payload, []any{row.Seq}, func(scan sqlrun.Scan) error {
 			var payload []byte
 			err := scan(&payload)
 			same = source.Matches(row.Topic, payload)
@@ -474,7 +467,7 @@ func (r *eraser) deliveredAttempts(ctx context.Context) error {
 		return nil
 	}
 	var deleted int
-	err := r.store.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 		deleted = 0
 		own, err := tx.attempts(ctx, e.MessageID)
 		if err != nil {

@@ -162,8 +162,7 @@ func (c caller) yieldsTo(m holder) bool {
 // eraseOrYield erases a message to which the caller yields. It returns errYield if another transaction locks it.
 func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
 	const minWait = time.Millisecond // a lock timeout of zero means no limit
-	s := r.store
-	plan, err := r.eraseMessage(ctx, r.erasure, m, max(s.lockWait/2, minWait))
+	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.op.dedup.lockWait/2, minWait))
 	if r.isLocked(err) {
 		plan, err = r.eraseAsCaller(lockedMessage{m, plan}, minWait)
 	}
@@ -181,50 +180,50 @@ func (p erasePlan) afterSuccess() erasePlan {
 
 // ownMessage erases a message of the calling handler. ctx is the handler's context.
 func (r *eraser) ownMessage(ctx context.Context, m holder) error {
-	s, e := r.store, r.erasure
+	e := r.erasure
 	if r.caller.Mode != delivery.InLease {
-		return r.count(r.eraseMessage(ctx, e, m, s.lockWait))
+		return r.count(r.eraseMessage(ctx, e, m, r.op.dedup.lockWait))
 	}
 	erase := func(ctx context.Context) error {
-		_, err := r.eraseMessage(ctx, e, m, s.lockWait)
+		_, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 		return err
 	}
 	if !e.DryRun && !r.caller.Defer(erase) { // the handler has returned in the meantime
-		return r.count(r.eraseMessage(optional.Apart(ctx, s.work), e, m, s.lockWait))
+		return r.count(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
 	}
 	dry := e
 	dry.DryRun = true
-	plan, err := r.eraseMessage(optional.Apart(ctx, s.work), dry, m, s.lockWait)
+	plan, err := r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), dry, m, r.op.dedup.lockWait)
 	return r.count(plan.afterSuccess(), err)
 }
 
 // applyErasure carries out a plan. It returns errUnstable if the message has changed since c was read.
-func (s *Store) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *copies, plan erasePlan) error {
+func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c *copies, plan erasePlan) error {
 	if plan.cancel || plan.failure || plan.mark {
 		// Create the failure count before deleting it. A handler that fails now must then wait for
 		// this transaction, and requireUnerased sees the erasure.
-		if _, err := s.runner().Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
+		if _, err := r.op.db.Row(ctx, "fail", []any{c.consumer, c.id, "", "", 0}, new(int)); err != nil {
 			return err
 		}
-		if _, err := s.runner().Exec(ctx, "forget", c.consumer, c.id); err != nil {
+		if _, err := r.op.db.Exec(ctx, "forget", c.consumer, c.id); err != nil {
 			return err
 		}
 	}
-	if err := s.lockCopies(ctx, tx.cancel, c, c.stored); err != nil {
+	if err := r.op.lockCopies(ctx, tx.cancel, c, c.stored); err != nil {
 		return err
 	}
 	rows := plan.rows
 	if plan.cancel {
-		seq, err := s.cancelErased(ctx, tx, c, plan.tenant)
+		seq, err := r.cancelErased(ctx, tx, c, plan.tenant)
 		if err != nil {
 			return err
 		}
-		s.wakeAfterCommit(ctx, c.consumer)
+		r.op.queue.wakeAfterCommit(ctx, c.consumer)
 		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.copied })
 		rows = append(rows, &fact{state: recordProcessed, Finding: inbox.Finding{Seq: seq}})
 	}
 	for _, row := range rows {
-		if err := s.eraseRow(ctx, tx, row); err != nil {
+		if err := r.eraseRow(ctx, tx, row); err != nil {
 			return err
 		}
 	}
@@ -237,9 +236,9 @@ func (s *Store) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, c
 	return err
 }
 
-func (s *Store) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
+func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 	if row.state != recordProcessed { // a dead or retrying copy that another delivery has superseded
-		_, err := s.runner().Exec(ctx, "unpostpone", row.queue, row.MessageID)
+		_, err := r.op.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
 		return err
 	}
 	var editor any
@@ -255,7 +254,7 @@ func (s *Store) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 
 // cancelErased cancels an unfinished or dead message, even if it is running, and returns its row
 // number. A message that only its broker has gets an empty row, which carries the mark.
-func (s *Store) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant string) (seq int64, err error) {
+func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant string) (seq int64, err error) {
 	row := cmp.Or(c.current(), &fact{})
 	if c.ledger == nil {
 		for _, key := range c.keys(row) {
@@ -264,10 +263,10 @@ func (s *Store) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant 
 			if row.state == recordDead || row.Tenant != key.Tenant {
 				key.IdempotencyKey = ""
 			}
-			state, _, err := s.begin(ctx, key)
+			state, _, err := r.op.dedup.begin(ctx, key)
 			if err == nil && state != stateFresh && key.IdempotencyKey != "" { // another message has the key
 				key.IdempotencyKey = ""
-				state, _, err = s.begin(ctx, key)
+				state, _, err = r.op.dedup.begin(ctx, key)
 			}
 			if err != nil || state != stateFresh && key.MessageID == c.id {
 				return 0, cmp.Or(err, errUnstable)
@@ -280,45 +279,18 @@ func (s *Store) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant 
 		}
 	}
 	if seq = row.Seq; seq == 0 {
-		if seq, err = s.insertEmpty(ctx, c, tenant); err != nil {
+		if seq, err = r.insertEmpty(ctx, c, tenant); err != nil {
 			return 0, err
 		}
 	}
-	return seq, s.markCanceled(ctx, tx.cancel, c, seq)
+	return seq, r.op.markCanceled(ctx, tx.cancel, c, seq)
 }
 
-func (s *Store) insertEmpty(ctx context.Context, c *copies, tenant string) (seq int64, err error) {
+func (r *eraser) insertEmpty(ctx context.Context, c *copies, tenant string) (seq int64, err error) {
 	topic := cmp.Or(c.failure, &fact{}).Topic
-	if _, err := s.runner().Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, "{}", "", 0, tenant, nil); err != nil {
+	if _, err := r.op.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, "{}", "", 0, tenant, nil); err != nil {
 		return 0, err
 	}
-	seq, _, err = s.findRecord(ctx, c.consumer, c.id)
+	seq, _, err = r.op.retries.rows.findRecord(ctx, c.consumer, c.id)
 	return seq, err
-}
-
-// requireUnerased returns [inbox.ErrInFlight] if a failed message was erased while its handler ran.
-// That rolls back the error text, which may contain the erased data, and ends the delivery's
-// retries. Call it after writing the failure count, which waits for a concurrent erasure.
-func (s *Store) requireUnerased(ctx context.Context, consumer, id string, opts callOptions) error {
-	if !mayBeErased(ctx, consumer, id, opts) {
-		return nil
-	}
-	if state, err := s.inboxState(ctx, consumer, id); err != nil || state != stateProcessed {
-		return err
-	}
-	return optional.IgnoreUnsupported(s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		c, err := s.readCopies(ctx, tx, consumer, id)
-		if err != nil || c.current() == nil || !c.current().Erased {
-			return err
-		}
-		return inbox.ErrInFlight
-	}))
-}
-
-// mayBeErased reports whether an erasure of the given ID applies to the failure that opts describes.
-// A provisional count has no error text to reject. An ID that a middleware changes can be shared
-// by other messages, whose failures must still be counted.
-func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) bool {
-	shared := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
-	return !opts.Provisional && !shared
 }

@@ -22,7 +22,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 	}
 	for last := (holder{}); ; {
 		args := []any{last.consumer, last.id, erasePage}
-		page, err := optional.Query(ctx, r.store.optional.erase, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
+		page, err := optional.Query(ctx, r.op.erasing, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
 			err = scan(&row.consumer, &row.id, &row.tenant)
 			return row, err
 		})
@@ -62,9 +62,8 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	s := r.store
-	err := s.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		return s.withLockWait(ctx, tx.cancel, s.lockWait, func() error { return tx.insertMarks(ctx, keys...) })
+	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
+		return r.op.withLockWait(ctx, tx.cancel, r.op.dedup.lockWait, func() error { return tx.insertMarks(ctx, keys...) })
 	}, eraseOption(r.erasure))
 	if !r.isLocked(err) {
 		return err
@@ -79,11 +78,8 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 
 // insertMarks marks processed messages as erased, unless they have a row in the main queue.
 func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
-	if !tx.erase.Has("insert_stripped") || !tx.erase.Has("mark_stripped") {
-		return nil
-	}
 	var seqs []int64
-	err := tx.erase.Each(ctx, "insert_stripped", []any{messageList(keys)}, func(scan sqlrun.Scan) error {
+	err := tx.erase.Each(ctx, tx.sql.insertStripped, []any{messageList(keys)}, func(scan sqlrun.Scan) error {
 		var seq int64
 		err := scan(&seq)
 		seqs = append(seqs, seq)

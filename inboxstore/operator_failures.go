@@ -38,14 +38,18 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return nil, err
 	}
-	err = s.runner().Read(ctx, func(ctx context.Context) error {
+	return s.operator.failing(ctx, filter)
+}
+
+func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
+	err = s.db.Read(ctx, func(ctx context.Context) error {
 		found = nil
 		part, limit := filter.Error, filter.Limit
 		if filter.Group != "" {
 			part, limit = cmp.Or(part, fingerprint.Literal(filter.Group)), outboxstore.FailuresRead
 		}
 		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
-		return s.runner().Each(ctx, "failures", args, func(scan func(...any) error) error {
+		return s.db.Each(ctx, "failures", args, func(scan sqlrun.Scan) error {
 			f, err := scanFailing(scan)
 			if len(found) < filter.Limit && (filter.Group == "" || fingerprint.Matches(filter.Group, f.LastError)) {
 				found = append(found, f)
@@ -59,7 +63,7 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 	return found, nil
 }
 
-func scanFailing(scan func(...any) error) (f Failing, err error) {
+func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
 	var first, last int64
 	err = scan(&f.Consumer, &f.MessageID, &f.Topic, &f.Attempts, &f.LastError, &first, &last)
 	f.FirstFailedAt, f.LastFailedAt = time.UnixMicro(min(first, last)).UTC(), time.UnixMicro(last).UTC()
@@ -78,7 +82,7 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	attempts, err := s.optional.history.Attempts(ctx, "consumer", consumer, messageID)
+	attempts, err := s.retries.failures.history.Attempts(ctx, "consumer", consumer, messageID)
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: read attempts: %w", err)
 	}
@@ -95,8 +99,12 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return found, err
 	}
-	if !s.has("dead_errors") {
-		return found, fmt.Errorf("inboxstore: dialect %s has no failures.sql, which FailureGroups requires: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	return s.operator.failureGroups(ctx, filter)
+}
+
+func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (found inbox.Failures, err error) {
+	if s.sql.noGroups != nil {
+		return found, s.sql.noGroups
 	}
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), outboxstore.FailuresRead}
@@ -106,20 +114,20 @@ func (s *Store) FailureGroups(ctx context.Context, filter DeadFilter) (found inb
 	var dead, failing failureRows
 	readDead := func(ctx context.Context) error {
 		dead, failing = failureRows{dead: true}, failureRows{}
-		return s.runner().Each(ctx, "dead_errors", args, dead.scan)
+		return s.db.Each(ctx, "dead_errors", args, dead.scan)
 	}
-	err = s.optional.expiries.table.Do(txmark.Separate(ctx), func(ctx context.Context, tx optional.Tx) error {
+	err = s.queue.expiries.table.Do(txmark.Separate(ctx), func(ctx context.Context, tx optional.Tx) error {
 		if err := readDead(ctx); err != nil {
 			return err
 		}
-		return tx.Each(ctx, "errors", args, func(scan sqlrun.Scan) error { return failing.scan(scan) })
+		return tx.Each(ctx, "errors", args, failing.scan)
 	}, uow.ReadOnly())
 	if errors.Is(err, errors.ErrUnsupported) {
-		err = s.runner().Read(ctx, func(ctx context.Context) error {
+		err = s.db.Read(ctx, func(ctx context.Context) error {
 			if err := readDead(ctx); err != nil {
 				return err
 			}
-			return s.runner().Each(ctx, "failing_errors", args, failing.scan)
+			return s.db.Each(ctx, "failing_errors", args, failing.scan)
 		})
 	}
 	if err != nil {
@@ -141,7 +149,7 @@ type failureRows struct {
 	more bool // the statement has reached its limit
 }
 
-func (r *failureRows) scan(scan func(...any) error) error {
+func (r *failureRows) scan(scan sqlrun.Scan) error {
 	f := fingerprint.Failure{Dead: r.dead}
 	var text *string
 	var first, last storage.Time

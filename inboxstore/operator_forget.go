@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -63,7 +62,7 @@ func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress f
 	if err := checkForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
 		return 0, err
 	}
-	f := &forgetter{store: s, consumer: consumer, progress: progress}
+	f := &forgetter{op: s.operator, consumer: consumer, progress: progress}
 	err := f.run(ctx)
 	if s.work.Class(err) == dialect.LockTimeout {
 		err = errStillHandling
@@ -73,7 +72,7 @@ func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress f
 
 // forgetter is one call of [Store.ForgetProcessed].
 type forgetter struct {
-	store    *Store
+	op       *sqlOperator
 	consumer string
 	progress func(int64)
 	total    int64
@@ -84,7 +83,7 @@ func (f *forgetter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	guard := f.store.forgetGuard(f.consumer)
+	guard := f.op.forgetGuard(f.consumer)
 	if err := guard.check(ctx); err != nil {
 		return err
 	}
@@ -113,7 +112,7 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	if err := f.awaitWriters(ctx); err != nil {
 		return err
 	}
-	pace, leased := purge.NewPace(f.store.work), false
+	pace, leased := purge.NewPace(f.op.db.Work()), false
 	for after, more := "", true; more; {
 		if err := guard.check(ctx); err != nil {
 			return err
@@ -154,16 +153,18 @@ type forgetPage struct {
 }
 
 // forgetTx runs the statements of inbox_cancel.sql and inbox_forget.sql in one transaction.
-type forgetTx struct{ cancel, forget optional.Tx }
+type forgetTx struct {
+	cancel, forget optional.Tx
+	sql            *operatorStatements
+}
 
 func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forgetTx) error) error {
-	s := f.store
-	return s.optional.cancel.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
+	return f.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 		if err := cancel.Require(ctx); err != nil { // without the marks, canceled messages would look processed
 			return err
 		}
-		return s.optional.forget.Do(ctx, func(ctx context.Context, forget optional.Tx) error {
-			return s.withLockWait(ctx, cancel, s.lockWait, func() error { return fn(ctx, forgetTx{cancel, forget}) })
+		return f.op.forgetting.Do(ctx, func(ctx context.Context, forget optional.Tx) error {
+			return f.op.withLockWait(ctx, cancel, f.op.dedup.lockWait, func() error { return fn(ctx, forgetTx{cancel, forget, &f.op.sql}) })
 		})
 	}, uow.At(sql.LevelReadCommitted))
 }
@@ -190,7 +191,7 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 		if _, err := tx.forget.Exec(ctx, "delete_inbox", list); err != nil {
 			return err
 		}
-		return f.store.deleteRelated(ctx, list)
+		return f.op.retention.deleteRelated(ctx, list)
 	})
 	return page, err
 }
@@ -234,10 +235,8 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 		return nil, nil
 	}
 	args, marked := []any{seqList(seqs...)}, map[int64]bool{}
-	if tx.forget.Has("lock_stored") {
-		if err := tx.forget.Each(ctx, "lock_stored", args, func(sqlrun.Scan) error { return nil }); err != nil {
-			return nil, err
-		}
+	if err := tx.forget.Run(ctx, tx.sql.lockStored, args...); err != nil {
+		return nil, err
 	}
 	return marked, tx.cancel.Each(ctx, "marks", args, func(scan sqlrun.Scan) error {
 		var seq, erased int64
@@ -250,7 +249,7 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 
 // hasRecord reports whether ForgetProcessed would delete a matching row of the consumer.
 func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
-	pace := purge.NewPace(f.store.work)
+	pace := purge.NewPace(f.op.db.Work())
 	for after, more := "", true; more; {
 		more = pace.Do(ctx, func() bool {
 			var page forgetPage
@@ -271,11 +270,9 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 	var earlier []string
 	return awaitHandlers(ctx, func() (running bool, err error) {
 		var open []string
-		err = f.store.optional.forget.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			if open = nil; !tx.Has("writers") {
-				return nil
-			}
-			return tx.Each(ctx, "writers", nil, func(scan sqlrun.Scan) error {
+		err = f.op.forgetting.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			open = nil
+			return tx.Each(ctx, f.op.sql.writers, nil, func(scan sqlrun.Scan) error {
 				var id string
 				err := scan(&id)
 				if earlier == nil || slices.Contains(earlier, id) {
@@ -290,12 +287,11 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 }
 
 func (f *forgetter) readRenames(ctx context.Context) (renames renameTimes, err error) {
-	s := f.store
-	if !s.has("find_message") {
-		return nil, fmt.Errorf("dialect %s needs find.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	if f.op.sql.noForget != nil {
+		return nil, f.op.sql.noForget
 	}
 	err = f.transact(ctx, func(ctx context.Context, _ forgetTx) (err error) { // also reports missing tables before any wait
-		renames, err = s.readRenames(ctx)
+		renames, err = f.op.facts.readRenames(ctx)
 		return err
 	})
 	return renames, err
@@ -317,7 +313,7 @@ func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) er
 	for successor := range renames {
 		found, err := f.hasFormerRecord(ctx, renames, successor, f.consumer)
 		if err == nil && found {
-			if err = f.store.forgetGuard(successor).check(ctx); err != nil {
+			if err = f.op.forgetGuard(successor).check(ctx); err != nil {
 				err = fmt.Errorf("consumer %q may have had this name before, and still use its records: %w", successor, err)
 			}
 		}

@@ -68,18 +68,18 @@ type forgetGuard struct {
 	settled time.Time // the start of the pause that has reached all routers, or zero
 }
 
-func (s *Store) forgetGuard(consumer string) *forgetGuard {
-	return &forgetGuard{consumer: consumer, pauses: s.optional.pauses, observers: &s.observers, now: s.now, heartbeats: s.optional.routers.Read}
+func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
+	return &forgetGuard{consumer: consumer, pauses: s.pauses, observers: &s.observers, now: s.now, heartbeats: s.routers.Read}
 }
 
 // now reads the database's clock.
-func (s *Store) now(ctx context.Context) (time.Time, error) {
-	if !s.purgeSQL.Has("clock") {
-		return time.Time{}, fmt.Errorf("dialect %s needs purge.sql: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
+	if s.sql.noClock != nil {
+		return time.Time{}, s.sql.noClock
 	}
 	var micros int64
-	err := s.runner().Read(ctx, func(ctx context.Context) error {
-		_, err := s.purgeSQL.Row(ctx, "clock", nil, &micros)
+	err := s.db.Read(ctx, func(ctx context.Context) error {
+		_, err := s.retention.sql.db.Row(ctx, "clock", nil, &micros)
 		return err
 	})
 	return time.UnixMicro(micros), err

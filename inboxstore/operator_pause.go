@@ -32,7 +32,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 	if err := checkPause(s.Validate(), p.Name); err != nil {
 		return false, err
 	}
-	if changed, err = s.optional.pauses.Pause(ctx, p); err != nil {
+	if changed, err = s.operator.pauses.Pause(ctx, p); err != nil {
 		return false, fmt.Errorf("inboxstore: pause consumer: %w", err)
 	}
 	return changed, nil
@@ -56,7 +56,7 @@ func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err 
 	if err := checkPause(s.Validate(), consumer); err != nil {
 		return false, err
 	}
-	if changed, err = s.resume(ctx, consumer); err != nil {
+	if changed, err = s.operator.resume(ctx, consumer); err != nil {
 		return false, fmt.Errorf("inboxstore: resume consumer: %w", err)
 	}
 	return changed, nil
@@ -67,7 +67,7 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	list, err := s.optional.pauses.Pauses(ctx)
+	list, err := s.operator.pauses.Pauses(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: read pauses: %w", err)
 	}
@@ -82,35 +82,35 @@ func checkPause(storeErr error, consumer string) error {
 	return storeErr
 }
 
-// A message's grace period is measured from its first failure; see [Store.isExcused]. The end of a
+// A message's grace period is measured from its first failure; see [sqlFailures.isExcused]. The end of a
 // pause moves that time forward, so that the pause does not use up the period.
 
 // resume ends a pause and extends the grace periods of the consumer's messages, in one transaction.
-func (s *Store) resume(ctx context.Context, consumer string) (changed bool, err error) {
+func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool, err error) {
 	end := func(ctx context.Context) error {
-		list, err := s.optional.pauses.Pauses(ctx)
+		list, err := s.pauses.Pauses(ctx)
 		if err != nil {
 			return err
 		}
-		if changed, err = s.optional.pauses.Resume(ctx, consumer); err != nil || !changed {
+		if changed, err = s.pauses.Resume(ctx, consumer); err != nil || !changed {
 			return err
 		}
 		return s.extendGrace(ctx, list, consumer)
 	}
-	if _, noTx := s.work.Conn(ctx); noTx != nil {
-		err = s.runner().Own(ctx, end, uow.At(sql.LevelReadCommitted))
+	if _, noTx := s.db.Work().Conn(ctx); noTx != nil {
+		err = s.db.Own(ctx, end, uow.At(sql.LevelReadCommitted))
 	} else {
-		err = s.work.Do(ctx, end)
+		err = s.db.Work().Do(ctx, end)
 	}
 	return changed && err == nil, err
 }
 
-func (s *Store) extendGrace(ctx context.Context, list []inbox.Pause, consumer string) error {
+func (s *sqlOperator) extendGrace(ctx context.Context, list []inbox.Pause, consumer string) error {
 	since, found := pausedSince(list, consumer)
-	if !found || !s.has("extend_grace") {
+	if !found || !s.sql.extendGrace {
 		return nil
 	}
-	err := s.optional.grace.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+	err := s.grace.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		_, err := tx.Exec(ctx, "extend_grace", consumer, since.UnixMicro())
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -41,14 +42,22 @@ type WaitingRow struct {
 // [DeadFilter.Age] is measured from the last failure. A message that another delivery has since
 // processed is not listed.
 func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRow, error) {
-	return inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) { return s.listWaiting(ctx, f, false) },
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	return inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
+		return s.operator.listWaiting(ctx, f, false)
+	},
 		func(row WaitingRow) (int64, string) { return row.Seq, row.LastError })
 }
 
 // ReadWaiting returns the retrying message with row number seq, including its payload, or
 // [ErrNoRow].
 func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) {
-	rows, err := s.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
+	if err := s.Validate(); err != nil {
+		return WaitingRow{}, err
+	}
+	rows, err := s.operator.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
 	case err != nil:
 		return WaitingRow{}, err
@@ -62,14 +71,14 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 // message with the same ordering key.
 const blockedErrorText = msgstate.NoError
 
-func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
-	if err := errors.Join(f.prepare(), s.Validate()); err != nil || !s.has("list_postponed") {
+func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
+	if err := f.prepare(); err != nil || !s.retries.hasQueue {
 		return nil, err
 	}
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	err = s.runner().Read(ctx, func(ctx context.Context) error {
+	err = s.db.Read(ctx, func(ctx context.Context) error {
 		found = nil
-		return s.runner().Each(ctx, "list_postponed", args, func(scan func(...any) error) error {
+		return s.db.Each(ctx, "list_postponed", args, func(scan sqlrun.Scan) error {
 			row, err := scanWaiting(scan)
 			found = append(found, row)
 			return err
@@ -81,7 +90,7 @@ func (s *Store) listWaiting(ctx context.Context, f DeadFilter, payload bool) (fo
 	return found, nil
 }
 
-func scanWaiting(scan func(...any) error) (row WaitingRow, err error) {
+func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 	var (
 		id, metadata                 string
 		key, ordering, ctype, source *string
@@ -105,17 +114,21 @@ func scanWaiting(scan func(...any) error) (row WaitingRow, err error) {
 // that is already due, is running, or is no longer retrying is skipped and does not count as
 // changed.
 func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+	return s.operator.retryNow(ctx, seqs...)
+}
+
+func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, queues, err := s.operateDead(ctx, seqs, func(ctx context.Context, page []int64) ([]string, error) {
-		if !s.has("retry_now") {
-			return nil, nil
-		}
-		return s.consumers(ctx, "retry_now", seqList(page...))
+		return queryConsumers(ctx, s.db, s.sql.retryNow, seqList(page...))
 	})
 	consumers := make([]string, len(queues))
 	for i, queue := range queues {
 		consumers[i] = rowformat.Consumer(queue)
 	}
-	s.wakeEverywhere(ctx, consumers...)
+	s.queue.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
 
@@ -133,11 +146,15 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
+	return s.operator.giveUpRows(ctx, seqs...)
+}
+
+func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total := Changed{Asked: len(seqs)}
 	consumers := map[string]bool{}
 	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
-		s.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
+		s.queue.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
 	}()
 	for _, page := range slices.Backward(slices.Collect(slices.Chunk(seqs, MaxPage))) {
 		changed, err := s.giveUpPage(ctx, page)
@@ -155,14 +172,14 @@ func (s *Store) GiveUp(ctx context.Context, seqs ...int64) (Changed, error) {
 // giveUpPage marks messages as dead and returns the consumer of each. It uses one transaction if
 // possible. After a lock timeout or repeated deadlocks, it divides the page, so that a locked message
 // does not affect the others.
-func (s *Store) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
+func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []string, _ error) {
 	rest := page
-	if s.hasBulk(len(page)) {
-		err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-			changed, rest, err = s.giveUpMany(ctx, page, text)
+	if s.retries.transitions.hasBulk(len(page)) {
+		err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+			changed, rest, err = s.retries.transitions.giveUpMany(ctx, page, text)
 			return err
 		})
-		if class := s.work.Class(err); class == dialect.LockTimeout || class == dialect.Retryable {
+		if class := s.db.Work().Class(err); class == dialect.LockTimeout || class == dialect.Retryable {
 			changed = nil
 			for _, part := range slices.Backward(divide(page)) {
 				more, err := s.giveUpPage(ctx, part)
@@ -177,12 +194,12 @@ func (s *Store) giveUpPage(ctx context.Context, page []int64) (changed []string,
 	}
 	for _, seq := range rest {
 		var consumer string
-		err := s.write(ctx, func(ctx context.Context, text textFunc) (err error) {
-			consumer, err = s.transitions.giveUp(ctx, seq, text)
+		err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+			consumer, err = s.retries.transitions.giveUp(ctx, seq, text)
 			return err
 		})
 		switch {
-		case errors.Is(err, inbox.ErrInFlight), s.work.Class(err) == dialect.LockTimeout:
+		case errors.Is(err, inbox.ErrInFlight), s.db.Work().Class(err) == dialect.LockTimeout:
 		case err != nil:
 			return changed, err
 		default:

@@ -5,18 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
@@ -30,25 +24,21 @@ const DefaultLockWait = 5 * time.Second
 // Store is an inbox in a SQL database. It is safe for concurrent use and holds no connection
 // between calls.
 type Store struct {
-	work        *uow.UnitOfWork
-	transitions transitions
-	db          *sqlrun.Runner
-	lockWait    time.Duration
-	lockWaitArg any                    // lockWait as the argument of a statement
-	searchPath  atomic.Pointer[string] // the last search path that begin read, or nil
-	maxPayload  int
-	configErr   error
-	stored      queues
-	subscribed  listeners
-	observers   observers
-	pollers     pollers
-	lookups     lookupGroups
-	formerNames sync.Map // consumer to former name, while rows with that name remain
-	renames     sync.Map // consumer to former name
-	optional    optionalFeatures
-	protection  protection
-	purgeSQL    *sqlrun.Runner
-	purges      purge.Series
+	work       *uow.UnitOfWork
+	db         *sqlrun.Runner
+	lockWait   time.Duration
+	maxPayload int
+	configErr  error
+
+	// A component uses only those above it. All are nil if the store is invalid.
+	dedup     *sqlDedup
+	queue     *sqlQueue
+	retries   *sqlRetries
+	ordering  *sqlOrdering
+	retention *sqlRetention
+	operator  *sqlOperator
+
+	shared components
 	handle
 }
 
@@ -75,26 +65,43 @@ func MaxPayload(bytes int) Option { return func(s *Store) { s.maxPayload = bytes
 // used.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	s := &Store{work: work, db: sqlrun.New(work, files...), lockWait: DefaultLockWait, maxPayload: outboxstore.DefaultMaxPayload}
-	s.transitions = byCopy{s}
 	for _, opt := range opts {
 		opt(s)
 	}
-	s.lockWaitArg = lockTimeout(s.lockWait)
-	if s.configErr = work.Validate(); s.configErr != nil {
-		return s
+	api := storeapi.Inbox{Erase: s.erase} // an erasure must report an invalid store, not skip it
+	if s.configErr = s.build(); s.configErr == nil {
+		api.Lanes, api.Parts, api.PurgeLag = s.ordering, sqlParts{s.dedup, s.retries.transitions}, s.retention.lag
+		api.ReadCopy, api.MoveCopy = s.retries.readCopy, s.retries.moveCopy
 	}
-	s.optional, s.purgeSQL = newOptionalFeatures(work), sqlrun.New(work, purge.File)
-	s.handle = storeapi.Inbox{Lanes: sqlLanes{s}, Parts: sqlParts{s}, ReadCopy: s.readCopy, MoveCopy: s.moveCopy, PurgeLag: s.purgeLag, Erase: s.erase}.Handle()
-	err := s.db.Err()
-	if err != nil {
-		err = fmt.Errorf("inboxstore: %w", err)
-	}
-	if s.has("lock_record") && s.has("postpone") {
-		s.transitions = inPlace{s}
-	}
-	s.configErr = errors.Join(err, s.openQueues())
+	s.handle = api.Handle()
 	return s
 }
+
+// build creates the components, unless the configuration is invalid.
+func (s *Store) build() error {
+	if err := s.work.Validate(); err != nil {
+		return err
+	}
+	stored := outboxstore.NewQueue(s.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql"},
+		outboxstore.LockWait(s.lockWait), outboxstore.MaxPayload(s.maxPayload))
+	if err := s.db.Err(); err != nil {
+		return errors.Join(fmt.Errorf("inboxstore: %w", err), stored.Validate())
+	}
+	if err := stored.Validate(); err != nil {
+		return err
+	}
+	facts, paused := newSQLFacts(s.db), pauses.NewTable(s.work, optional.Inbox)
+	s.dedup = newSQLDedup(s.db, s.lockWait, paused)
+	s.queue = newSQLQueue(s.db, stored, s.dedup, facts)
+	s.retries = newSQLRetries(s.db, s.dedup, s.queue, facts)
+	s.ordering = newSQLOrdering(s.db, s.dedup, s.retries, &s.queue.listeners)
+	s.retention = newSQLRetention(s.db, s.dedup, facts.marks, s.queue.expiries, s.retries.failures.history)
+	s.operator = newSQLOperator(s.db, s.dedup, s.queue, s.retries, s.retention, facts, paused)
+	s.shared = components{origin: s.work, queue: s.queue, retries: s.retries, listeners: &s.queue.listeners, public: s}
+	return nil
+}
+
+func (s *Store) components() *components { return &s.shared }
 
 // Validate returns all configuration problems joined in one error. It does not connect to the
 // database.
@@ -106,9 +113,6 @@ func (s *Store) Validate() error {
 }
 
 var errNoStore = errors.New("inboxstore: the store is nil; pass inboxstore.New(work)")
-
-// has reports whether the dialect defines the optional statement name.
-func (s *Store) has(name string) bool { return s != nil && s.db != nil && s.db.Has(name) }
 
 // LockWait returns how long [Store.TryBegin] waits for another delivery of the same message. The
 // [LockWait] option sets this timeout.
@@ -141,13 +145,13 @@ func (s *Store) Check(ctx context.Context) error {
 	}
 	var level string
 	busyTimeout, problem := 1, ""
-	err := s.runner().Read(ctx, func(ctx context.Context) error {
-		_, err := s.runner().Row(ctx, "isolation", nil, &level)
-		if err == nil && s.has("patience") {
-			_, err = s.runner().Row(ctx, "patience", nil, &busyTimeout)
+	err := s.db.Read(ctx, func(ctx context.Context) error {
+		_, err := s.db.Row(ctx, "isolation", nil, &level)
+		if err == nil {
+			_, err = s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout)
 		}
-		if err == nil && s.has("faults") {
-			_, err = s.runner().Row(ctx, "faults", nil, &problem)
+		if err == nil {
+			_, err = s.db.Row(ctx, s.db.Choose("faults"), nil, &problem)
 		}
 		return err
 	})
@@ -178,60 +182,4 @@ func (s *Store) readText(ctx context.Context, query string, text *string) error 
 		}
 		return sqlrows.Each(rows, func(scan sqlrows.Scan) error { return scan(text) })
 	}, uow.ReadOnly())
-}
-
-func nullable(text string) any {
-	if text == "" {
-		return nil
-	}
-	return text
-}
-
-func lockTimeout(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) + "ms" }
-
-// files lists the SQL files that the store loads from a dialect.
-var files = []string{
-	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
-	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql",
-}
-
-// optionalFeatures holds the features that need the tables of migration 3 or later.
-type optionalFeatures struct {
-	history *activity.History
-	routers *activity.Routers
-	states  *msgstate.Reader
-
-	pauses  *pauses.Table
-	cancel  *optional.Feature
-	erase   *optional.Feature
-	forget  *optional.Feature
-	grace   *optional.Feature
-	sweeper *optional.Sweeper
-
-	expiries *expiries
-}
-
-func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
-	return optionalFeatures{
-		history: activity.NewHistory(work, optional.Inbox),
-		routers: activity.NewRouters(work),
-		states:  msgstate.NewReader(work, optional.Inbox),
-
-		pauses:  pauses.NewTable(work, optional.Inbox),
-		cancel:  optional.New(work, "inbox_cancel.sql"),
-		erase:   optional.New(work, "inbox_erase.sql"),
-		forget:  optional.New(work, "inbox_forget.sql"),
-		grace:   optional.New(work, "failures.sql"),
-		sweeper: new(optional.Sweeper),
-
-		expiries: newExpiries(work),
-	}
-}
-
-// runner returns the store's runner. For an invalid store, it returns a runner whose statements fail.
-func (s *Store) runner() *sqlrun.Runner {
-	if err := s.Validate(); err != nil {
-		return sqlrun.Failed(err)
-	}
-	return s.db
 }

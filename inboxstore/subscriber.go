@@ -38,7 +38,7 @@ import (
 // Log messages about claims and lease renewals begin with "Inbox".
 type Subscriber struct {
 	inherited
-	store Acceptor
+	store *components
 	cfg   SubscriberConfig
 
 	closing  *closing
@@ -65,7 +65,7 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 		return nil, err
 	}
 	ctx, end := context.WithCancel(context.Background())
-	s := &Subscriber{store: store, cfg: cfg, closing: &closing{ctx, end}}
+	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closing{ctx, end}}
 	s.inherited = internal.Inherit(s.TransportProperties(""))
 	return s, nil
 }
@@ -99,12 +99,12 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	workerSlots := make(chan struct{}, s.cfg.Workers)
-	queues := map[string]outboxstore.Source{consumer: s.store.openQueue(consumer)}
+	queues := map[string]outboxstore.Source{consumer: s.store.queue.openQueue(consumer)}
 	var retries *listener
-	if queue := s.store.openRetries(consumer, topic); queue != nil {
+	if queue := s.store.retries.openRetries(consumer, topic); queue != nil {
 		queues[rowformat.RetryQueue(consumer)] = queue
 		retries = &listener{consumer: consumer, topic: topic, queue: queue, logger: s.cfg.Logger}
-		context.AfterFunc(ctx, s.store.listeners().add(retries))
+		context.AfterFunc(ctx, s.store.listeners.add(retries))
 	}
 	var running sync.WaitGroup
 	paused := pausesOf(s.store, routerPauses)
@@ -137,7 +137,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 			d.open.Wait()
 		})
 	}
-	stopAlarms := alarmsOf(s.store, consumer).subscribe()
+	stopAlarms := s.store.listeners.alarmsOf(consumer).subscribe()
 	s.sessions.Go(func() {
 		defer cancel()
 		defer context.AfterFunc(s.closing, cancel)()

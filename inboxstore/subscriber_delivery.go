@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,16 +12,13 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/transport"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // deliveries sends the messages of one queue (accepted messages or retries) to a subscription's
@@ -220,7 +216,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	var err error
 	switch {
 	case state.Stored.Dropped.Load():
-		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
+		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
 	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
 		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
 		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
@@ -234,7 +230,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 			details.NoHook, reason = true, delivery.DoubtUncommitted.Explain(errors.New(reason)).Error()
 		}
 		ctx = delivery.WithStoreOptions(ctx, details)
-		err = store.lifecycle().Bury(ctx, inbox.Dead{
+		err = store.public.Bury(ctx, inbox.Dead{
 			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: row.Envelope.Topic,
 			Payload: state.Original.Payload, Metadata: state.Original.Metadata, Error: reason, Attempts: row.Rejections + 1,
 		})
@@ -242,11 +238,11 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 			return errFailed
 		}
 	case outcome == delivery.Filtered && !held.retry:
-		err = store.completeUnhandled(ctx, held)
+		err = store.queue.completeUnhandled(ctx, held)
 	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
 		// The message was filtered out or is a duplicate, so it may have no inbox row that shows it
 		// as processed. Delete its failure count, or it would still be listed as retrying.
-		err = store.lifecycle().Forget(ctx, key.Consumer, key.MessageID)
+		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
 	}
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
 		return outboxstore.Rejected(err)
@@ -273,15 +269,6 @@ const firstStarts = 4
 // errWithdrawn ends a delivery whose lease was lost before the start; see errEnding.
 var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed again: %w", context.Canceled)
 
-// starter is the part of a *Store or a *Memory that starts deliveries.
-type starter interface {
-	// start records that the delivery has started. It reports whether held is still the lease.
-	start(ctx context.Context, held *claim) (current bool, err error)
-	// neverFailed reports whether the leased row of the retry queue is known to have no last error.
-	neverFailed(ctx context.Context, held *claim) (bool, error)
-	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
-}
-
 // start records the start of a delivery, unless the handler's middlewares do that. Their record
 // does not survive a crash, so it is not enough for a message that may have caused one.
 func (d *deliveries) start(ctx context.Context, held *claim) error {
@@ -301,7 +288,7 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 	if d.fenced.Load() && !held.mayHaveCrashed {
 		return nil
 	}
-	switch current, err := held.store.lifecycle().(starter).start(ctx, held); {
+	switch current, err := held.store.queue.start(ctx, held); {
 	case ctx.Err() != nil:
 		return errEnding
 	case err != nil:
@@ -317,7 +304,7 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 // inbox middlewares, on the subscriber's store. Only accepted messages are fenced. A Memory has no
 // statement to save, so its fence does not count as a start.
 func (d *deliveries) noteFence(held *claim, state *delivery.Delivery) {
-	_, inDatabase := held.store.lifecycle().(*Store)
+	_, inDatabase := held.store.queue.(*sqlQueue)
 	if fences, _ := held.renewalState(); inDatabase && fences > 0 && held.isSettled() && !held.retry && state.HasInbox {
 		d.fenced.Store(true)
 	}
@@ -325,7 +312,7 @@ func (d *deliveries) noteFence(held *claim, state *delivery.Delivery) {
 
 // Start implements [delivery.Starter].
 func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
-	switch current, err := c.store.lifecycle().(starter).start(ctx, c); {
+	switch current, err := c.store.queue.start(ctx, c); {
 	case err != nil:
 		return inbox.InFlight, err
 	case current:
@@ -349,36 +336,6 @@ func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
 
 // find returns the findings of the claimed message, without those of other payloads with its ID.
 func (c *claim) find(ctx context.Context) ([]inbox.Finding, error) {
-	found, err := c.store.lifecycle().(starter).Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
+	found, err := c.store.public.Find(ctx, inbox.Lookup{Consumer: c.key.Consumer, MessageID: c.key.MessageID})
 	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != c.key.MessageID }), err
-}
-
-// start waits while the database is unavailable, because an outage must not count against a message.
-func (s *Store) start(ctx context.Context, held *claim) (current bool, err error) {
-	for {
-		current, err = s.startOnce(ctx, held)
-		waits := errors.As(err, new(*uow.OpError)) || dialect.Connection(err) ||
-			slices.Contains([]dialect.Class{dialect.Infrastructure, dialect.Retryable, dialect.LockTimeout}, s.work.Class(err))
-		if !waits || !timeutil.Sleep(ctx, startRetry) {
-			return current, err
-		}
-	}
-}
-
-func (s *Store) startOnce(ctx context.Context, held *claim) (current bool, err error) {
-	switch {
-	case s.has("start"):
-	case held.retry: // the inbox row of a canceled message makes its retry a duplicate
-		return true, nil
-	default: // only Erase ends such a lease early, and it marks the message as processed
-		return s.Abandon(ctx, held.key)
-	}
-	err = s.runner().Own(ctx, func(ctx context.Context) (err error) {
-		current, err = s.runner().Row(ctx, "start", []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}, new(int64))
-		return err
-	}, uow.At(sql.LevelReadCommitted))
-	if err != nil {
-		return false, fmt.Errorf("inboxstore: start a delivery: %w", err)
-	}
-	return current, nil
 }

@@ -82,12 +82,12 @@ type expiryBackoff struct {
 
 // backOffExpired makes the messages of the named queue back off. It returns nil for a Memory.
 func (s *source) backOffExpired(name string, cfg SubscriberConfig) *expiries {
-	store, ok := s.store.lifecycle().(*Store)
+	queue, ok := s.store.queue.(*sqlQueue)
 	if !ok {
 		return nil
 	}
-	s.Source = &expiryBackoff{Source: s.Source, expiries: store.optional.expiries, source: s, name: name, cfg: cfg}
-	return store.optional.expiries
+	s.Source = &expiryBackoff{Source: s.Source, expiries: queue.expiries, source: s, name: name, cfg: cfg}
+	return queue.expiries
 }
 
 // Claim leases due messages, and returns those that need no backoff.
@@ -115,7 +115,7 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 	if len(blocked) > 0 {
 		_, _ = q.Release(ctx, blocked) // after an error, these leases expire
 	}
-	wakeConsumer(q.source.store, consumer) // the caller would take the short result for an empty queue
+	q.source.store.listeners.wake(consumer) // the caller would take the short result for an empty queue
 	return ready, err
 }
 
@@ -187,7 +187,7 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 	if err != nil {
 		return err
 	}
-	alarms := alarmsOf(q.source.store, rowformat.Consumer(q.name))
+	alarms := q.source.store.listeners.alarmsOf(rowformat.Consumer(q.name))
 	alarm := alarms.accepted
 	if rowformat.IsRetryQueue(q.name) {
 		alarm = alarms.retries

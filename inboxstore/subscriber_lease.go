@@ -1,13 +1,8 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +16,7 @@ import (
 // message that Accept stored, it is also the value of inbox.Key.Claim.
 type claim struct {
 	lease          outboxstore.Lease
-	store          acceptor
+	store          *components
 	key            inbox.Key
 	acked          <-chan struct{}
 	state          *delivery.Delivery
@@ -38,7 +33,7 @@ type claim struct {
 	historyErr  error
 
 	mu      sync.Mutex
-	open    int       // open transactions that have fenced the row (see Store.fence)
+	open    int       // open transactions that have fenced the row (see sqlDedup.fence)
 	fences  int       // number of times that the row was fenced
 	settled bool      // the outcome is stored, so the subscriber has nothing to write
 	moved   bool      // Postpone or Bury has committed
@@ -54,7 +49,7 @@ func (c *claim) onlyWaited() (bool, error) {
 	c.readHistory.Do(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.state), settleTimeout)
 		defer cancel()
-		c.neverFailed, c.historyErr = c.store.lifecycle().(starter).neverFailed(ctx, c)
+		c.neverFailed, c.historyErr = c.store.retries.neverFailed(ctx, c)
 	})
 	return c.neverFailed, c.historyErr
 }
@@ -62,20 +57,17 @@ func (c *claim) onlyWaited() (bool, error) {
 // neverWaited implements [delivery.Stored.OnlyWaited] for all other messages.
 func neverWaited() (bool, error) { return false, nil }
 
-// claimOf returns the subscriber's lease in key.Claim, if that subscriber uses store or a store
-// with the same rows. It returns nil otherwise.
-func claimOf(store acceptor, key inbox.Key) *claim {
-	if c, ok := key.Claim.(*claim); ok && sameRows(c.store, store) {
+// claimOf returns the subscriber's lease in key.Claim, if that subscriber uses a store with the
+// given origin. It returns nil otherwise.
+func claimOf(origin any, key inbox.Key) *claim {
+	if c, ok := key.Claim.(*claim); ok && c.belongsTo(origin) {
 		return c
 	}
 	return nil
 }
 
-// sameRows reports whether two stores are known to share their rows. Comparing the stores directly
-// is not enough, because an application can wrap a store or create two on one unit of work.
-func sameRows(a, b acceptor) bool { return a.origin() == b.origin() }
-
-func (s *Store) origin() any { return s.work }
+// belongsTo reports whether the subscriber's store has the given origin; see [components].
+func (c *claim) belongsTo(origin any) bool { return c.store.origin == origin }
 
 // errOtherStore is returned when the subscriber and the handler use stores with the same tables but
 // different units of work. The handler's store cannot recognize the subscriber's lease, so an
@@ -170,212 +162,4 @@ func (c *claim) settle(settled bool) {
 	c.end(settled)
 }
 
-// fenceOrBegin returns the TryBegin outcome for each key of a batch. It splits the keys in two:
-//   - Messages that Accept stored and that store is delivering already have an inbox row. The fence
-//     argument marks them as processed.
-//   - For the others, the begin argument inserts inbox rows.
-func fenceOrBegin(ctx context.Context, store acceptor, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
-	var claimed, others []int
-	var twins [][]int
-	rows := map[int64]bool{}
-	for i, key := range keys {
-		switch c := claimOf(store, key); {
-		case c == nil:
-			others = append(others, i)
-		case rows[c.lease.Seq]: // an old and a new lease on one row; fence separately to see which is valid
-			twins = append(twins, []int{i})
-		default:
-			rows[c.lease.Seq] = true
-			claimed = append(claimed, i)
-		}
-	}
-	outcomes := make([]inbox.Outcome, len(keys))
-	for _, slots := range append([][]int{claimed}, twins...) {
-		if err := fence.some(ctx, keys, slots, outcomes); err != nil {
-			return nil, err
-		}
-	}
-	return outcomes, begin.some(ctx, keys, others, outcomes)
-}
-
-// beginFunc performs TryBegin for several keys in the unit of work of ctx. It returns one outcome
-// per key.
-type beginFunc func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error)
-
-// some calls f for the keys at the indexes in slots, and writes the results to the same indexes of
-// outcomes.
-func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outcomes []inbox.Outcome) error {
-	if len(slots) == 0 {
-		return nil
-	}
-	part := keys
-	if len(slots) < len(keys) {
-		part = make([]inbox.Key, len(slots))
-		for n, i := range slots {
-			part[n] = keys[i]
-		}
-	}
-	found, err := f(ctx, part)
-	for n, outcome := range found {
-		outcomes[slots[n]] = outcome
-	}
-	return err
-}
-
-// fence marks accepted messages as processed if their lease tokens are still current, so the lease
-// token acts as a fencing token. It runs as the first statement in the unit of work of ctx. No two
-// keys may refer to the same row. Each outcome is one of:
-//   - [inbox.Fresh]: the message is processed if the transaction commits. It cannot be claimed
-//     again while the transaction is open.
-//   - [inbox.Duplicate]: another delivery has processed the message.
-//   - [inbox.InFlight]: the lease is lost, and the message is not processed yet.
-func (s *Store) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
-	outcomes, fenced := make([]inbox.Outcome, len(keys)), make([]bool, len(keys))
-	claims, leases := make([]*claim, len(keys)), make([]outboxstore.Lease, len(keys))
-	for i, key := range keys {
-		c := claimOf(s, key)
-		claims[i], leases[i], outcomes[i] = c, c.lease, inbox.InFlight
-		c.begin()
-	}
-	defer func() {
-		for i, c := range claims {
-			if !fenced[i] {
-				c.end(outcomes[i] == inbox.Duplicate)
-			}
-		}
-	}()
-	current, err := s.complete(ctx, leases)
-	if err != nil {
-		return outcomes, fmt.Errorf("inboxstore: mark a message stored with Accept as processed: %w", err)
-	}
-	for i, c := range claims {
-		if !current[c.lease.Seq] {
-			state, _, err := s.find(ctx, keys[i])
-			if err != nil {
-				return outcomes, err
-			}
-			if state == stateProcessed {
-				outcomes[i] = inbox.Duplicate
-			}
-			continue
-		}
-		if err := s.work.AfterEnd(ctx, c.end); err != nil {
-			return outcomes, err
-		}
-		outcomes[i], fenced[i] = inbox.Fresh, true
-	}
-	return outcomes, nil
-}
-
-// complete marks messages as processed in the transaction of ctx, if their leases are still
-// current. It returns the row numbers of the messages that it marked.
-func (s *Store) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
-	statement, args, err := s.fenceStatement(leases)
-	if err != nil {
-		return nil, err
-	}
-	seqs = make(map[int64]bool, len(leases))
-	var row fencedRow
-	dest := []any{&row.value}
-	read := func(scan func(...any) error) error {
-		if err := scan(dest...); err != nil {
-			return err
-		}
-		seq, err := row.parse()
-		seqs[seq] = true
-		return err
-	}
-	err = s.db.WhileSmall(ctx, "before_"+statement, func() error { return s.runner().Each(ctx, statement, args, read) })
-	if err == nil && len(seqs) > 0 {
-		err = errors.Join(s.keepTables(ctx, row.path), s.execIfDefined(ctx, "fence_ledger", args...))
-	}
-	return seqs, err
-}
-
-// fencedRow is a result of the fence statement.
-type fencedRow struct {
-	value any // the row number, or text with the row number and the search path
-	path  string
-}
-
-// parse returns the row number, and sets r.path.
-func (r *fencedRow) parse() (seq int64, err error) {
-	var text string
-	switch v := r.value.(type) {
-	case string:
-		text = v
-	case []byte:
-		text = string(v)
-	default:
-		text = fmt.Sprint(v)
-	}
-	text, r.path, _ = strings.Cut(text, " ")
-	return strconv.ParseInt(text, 10, 64)
-}
-
-// fenceStatement returns the name and arguments of the statement that marks the leased messages as
-// processed. fence_ledger takes the arguments of fence, so it rules out fence_one.
-func (s *Store) fenceStatement(leases []outboxstore.Lease) (statement string, args []any, err error) {
-	if len(leases) == 1 && s.has("fence_one") && !s.has("fence_ledger") {
-		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}, nil
-	}
-	text, err := wireLeases(leases)
-	return "fence", []any{text}, err
-}
-
-// wireLeases encodes leases as JSON, for use as a single statement parameter.
-func wireLeases(leases []outboxstore.Lease) (string, error) {
-	type wireLease struct {
-		Seq     int64  `json:"seq"`
-		Receipt string `json:"receipt"`
-	}
-	list := make([]wireLease, len(leases))
-	for i, l := range leases {
-		list[i] = wireLease{l.Seq, l.Receipt}
-	}
-	text, err := json.Marshal(list)
-	return string(text), err
-}
-
-// execIfDefined runs the named SQL statement, or does nothing if the dialect does not define it. Some
-// databases need such a follow-up statement for a step that others perform in one.
-func (s *Store) execIfDefined(ctx context.Context, name string, args ...any) error {
-	if !s.has(name) {
-		return nil
-	}
-	return s.runner().Each(ctx, name, args, func(func(...any) error) error { return nil })
-}
-
-// completeOwn runs complete in a separate transaction. It ignores the cancellation of ctx, because
-// messages that were already handled must still be marked as processed.
-func (s *Store) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
-	defer cancel()
-	err = s.runner().OwnPlain(ctx, func(ctx context.Context) error {
-		seqs, err = s.complete(ctx, leases)
-		return err
-	})
-	return seqs, err
-}
-
 const settleTimeout = 10 * time.Second
-
-// completeUnhandled finishes an accepted message that a middleware acked without running the
-// handler. It deletes the message's inbox row, so that a later message with the same ID is not
-// skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
-// row either.
-func (s *Store) completeUnhandled(ctx context.Context, held *claim) error {
-	held.begin()
-	err := s.runner().Own(ctx, func(ctx context.Context) error {
-		if current, err := s.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
-			return cmp.Or(err, inbox.ErrInFlight)
-		}
-		if _, err := s.runner().Exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
-			return err
-		}
-		_, err := s.runner().Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
-		return err
-	})
-	held.end(err == nil)
-	return err
-}

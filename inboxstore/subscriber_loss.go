@@ -75,7 +75,7 @@ func (s *source) withoutObsolete(ctx context.Context, err error) error {
 // before the lease expired:
 //   - The message was canceled.
 //   - The message is a retry, and was processed. Any process may then delete its row before the ack;
-//     see [Store.head].
+//     see [sqlOrdering.head].
 func (c *claim) isObsolete(ctx context.Context) bool {
 	if !c.obsolete.Load() && !c.mayHaveExpired() {
 		// After an error, the lease is reported as lost.

@@ -29,7 +29,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				store, ctx := NewMemory(uow.NewMemory()), t.Context()
 				_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)}})
 				require.NoError(t, err)
-				s := newSource(store, store.openQueue("billing"), nil)
+				s := newSource(store.components(), store.queue.openQueue("billing"), nil)
 				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]

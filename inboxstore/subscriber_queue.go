@@ -7,9 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -21,7 +19,7 @@ import (
 // by the handler's transaction. Their rows are not updated again after the ack or nack.
 type source struct {
 	outboxstore.Source
-	store   acceptor
+	store   *components
 	retries *listener // the subscription's retry queue; nil if the dialect has none
 
 	mu     sync.Mutex
@@ -29,7 +27,7 @@ type source struct {
 	until  time.Time // the earliest expiry of the leases that are not in claims yet
 }
 
-func newSource(store acceptor, queue outboxstore.Source, retries *listener) *source {
+func newSource(store *components, queue outboxstore.Source, retries *listener) *source {
 	return &source{Source: queue, store: store, retries: retries, claims: map[outboxstore.Lease]*claim{}}
 }
 
@@ -87,7 +85,7 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 	switch {
 	case s.retries == nil:
 	case delayed:
-		wakeConsumer(s.store, s.retries.consumer)
+		s.store.listeners.wake(s.retries.consumer)
 	case ordered:
 		s.retries.wakeBlocked(ctx, s.store)
 	}
@@ -171,8 +169,8 @@ func lostOf(err error, lost func(outboxstore.Lease) bool) error {
 
 // Claim leases due messages, and marks the leases as not started.
 func (s *source) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	if store, ok := s.store.lifecycle().(*Store); ok && store.has("start") {
-		request.Owner += rowformat.ClaimedSuffix
+	if queue, ok := s.store.queue.(*sqlQueue); ok {
+		request.Owner += queue.ownerSuffix
 	}
 	s.mu.Lock()
 	if s.until.IsZero() { // renewals advance it from here on
@@ -191,12 +189,12 @@ const undecodableDelay = time.Minute
 //
 // The queue's Reject method cannot do this, because it does not delete the message's inbox row.
 func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.Rejection) (left []outboxstore.Rejection) {
-	store, _ := s.store.lifecycle().(*Store) // Memory does not encode its messages
+	retries, _ := s.store.retries.(*sqlRetries) // Memory does not encode its messages
 	for _, r := range rejections {
 		if r.Allowed == 1 {
 			err := errors.ErrUnsupported
-			if store != nil {
-				err = store.transitions.buryRejected(ctx, r)
+			if retries != nil {
+				err = retries.transitions.buryRejected(ctx, r)
 			}
 			if err == nil {
 				continue
@@ -208,42 +206,21 @@ func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.R
 	return left
 }
 
-// buryRejected marks the stored message that rejection refers to as dead. If the row is a delayed
-// retry and another delivery has already processed the message, it deletes the row instead.
-func (s inPlace) buryRejected(ctx context.Context, rejection outboxstore.Rejection) error {
-	return s.write(ctx, func(ctx context.Context, text textFunc) error {
-		r, err := s.lock(ctx, rejection.Lease)
-		if err != nil {
-			return err
-		}
-		r.fail(rejection.Error, r.attempts+1)
-		if err := s.markDead(ctx, r, text); errors.Is(err, delivery.ErrDuplicate) {
-			return s.deleteRetry(ctx, r.key)
-		} else if err != nil {
-			return err
-		}
-		if _, err = s.runner().Exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err == nil {
-			err = s.recordDeath(ctx, r, text)
-		}
-		return err
-	})
-}
-
 // errPaused releases a claimed message without counting an attempt; see errEnding.
 var errPaused = fmt.Errorf("the consumer is paused: %w", context.Canceled)
 
 // pausesOf returns shared, the router's cache of pauses, or a new cache if shared is nil.
-func pausesOf(store acceptor, shared *pauses.Cache) *pauses.Cache {
+func pausesOf(store *components, shared *pauses.Cache) *pauses.Cache {
 	if shared != nil {
 		return shared
 	}
-	return pauses.NewCache(store.lifecycle().(pauses.Source)) // a *Store or a *Memory
+	return pauses.NewCache(store.public)
 }
 
 // pausable is a queue from which nothing is claimed while its consumer is paused.
 type pausable struct {
 	outboxstore.Source
-	store    acceptor
+	store    *components
 	consumer string
 	pauses   *pauses.Cache
 }
@@ -262,80 +239,7 @@ func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) (
 		return q.Source.Claim(ctx, request)
 	}
 	if testhook.In[testhook.Driver](ctx) == nil && q.pauses.Wait(ctx, q.consumer, nil) {
-		wakeConsumer(q.store, q.consumer)
+		q.store.listeners.wake(q.consumer)
 	}
 	return nil, nil
-}
-
-// retryQueue is one subscription's view of a consumer's retry queue.
-type retryQueue interface {
-	outboxstore.Source
-	WakeUp()
-}
-
-// sqlRetries is the retryQueue of a Store.
-type sqlRetries struct {
-	*outboxstore.Store
-	escaped *outboxstore.Store // the same queue, with a separate scan position for the escaped topic
-	store   *Store
-	topic   string
-}
-
-func (s *Store) openRetries(consumer, topic string) retryQueue {
-	if !s.has("retried") {
-		return nil
-	}
-	queue := rowformat.RetryQueue(consumer)
-	return sqlRetries{s.stored.any.Scope(queue), s.stored.any.Scope(queue), s, topic}
-}
-
-// Claim leases due messages of the subscription's topic.
-func (q sqlRetries) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
-	ctx, opts := storage.TakeOptions(ctx)
-	err = storage.RetryEscaped(func(text textFunc) (err error) {
-		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.Options{Topic: text(q.topic), Expired: opts.Expired}), request)
-		return err
-	})
-	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
-	// Store.write escapes all text of a row when any field needs it. Look for that spelling too.
-	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
-		return q.escaped.Claim(storage.WithOptions(ctx, storage.Options{Topic: escaped, Expired: opts.Expired}), request)
-	}
-	return claimed, err
-}
-
-// Reject ends the leases of nacked retries, so that they are delivered again after their delay. It
-// does not count a failure, because Postpone is responsible for counting handler errors.
-func (q sqlRetries) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
-	return q.Release(ctx, released(rejections))
-}
-
-func released(rejections []outboxstore.Rejection) []outboxstore.Release {
-	releases := make([]outboxstore.Release, len(rejections))
-	for i, r := range rejections {
-		releases[i] = outboxstore.Release{Lease: r.Lease, Delay: r.Delay}
-	}
-	return releases
-}
-
-// Complete deletes acked messages from the retry queue. It skips a row whose lease token no longer
-// matches, for example because another delivery has rescheduled it.
-func (q sqlRetries) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
-	if len(leases) == 0 {
-		return 0, nil
-	}
-	list, err := wireLeases(leases)
-	if err != nil {
-		return 0, err
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
-	defer cancel()
-	err = q.store.runner().Own(ctx, func(ctx context.Context) error {
-		_, err := q.store.runner().Exec(ctx, "retried", list)
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("inboxstore: complete: %w", err)
-	}
-	return len(leases), nil
 }

@@ -10,14 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// blockedStarts is a store that counts its starts, and blocks them until release is closed.
+// blockedStarts is a queue that counts its starts, and blocks them until release is closed.
 type blockedStarts struct {
-	*Memory
+	queueComponent
 	calls   atomic.Int32
 	release chan struct{}
 }
-
-func (s *blockedStarts) lifecycle() lifecycle { return s }
 
 func (s *blockedStarts) start(context.Context, *claim) (bool, error) {
 	s.calls.Add(1)
@@ -33,7 +31,7 @@ func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 			defer close(store.release)
 			d := &deliveries{ending: context.Background(), starting: make(chan struct{}, firstStarts), answered: make(chan struct{})}
 			for range workers {
-				go func() { assert.NoError(t, d.start(context.Background(), &claim{store: store})) }()
+				go func() { assert.NoError(t, d.start(context.Background(), &claim{store: &components{queue: store}})) }()
 			}
 			synctest.Wait()
 			require.EqualValues(t, firstStarts, store.calls.Load())

@@ -27,6 +27,9 @@ type listener struct {
 // listeners holds a store's subscriptions in this process, so that they can be woken. Other
 // processes rely on notifications and polling; see [watched].
 type listeners struct {
+	// wakeAccepted makes the consumer's subscribers poll for accepted messages immediately.
+	wakeAccepted func(consumer string)
+
 	mu     sync.Mutex
 	all    []*listener
 	alarms map[string]queueAlarms // by consumer
@@ -37,15 +40,14 @@ type queueAlarms struct{ accepted, retries *alarm }
 
 // alarmsOf returns the alarms of a consumer. They do not belong to a subscription, because a broker
 // message can fail before the consumer's retry queue is subscribed.
-func alarmsOf(store acceptor, consumer string) queueAlarms {
-	ls := store.listeners()
+func (ls *listeners) alarmsOf(consumer string) queueAlarms {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	alarms, found := ls.alarms[consumer]
 	if !found {
 		alarms = queueAlarms{
-			accepted: &alarm{wake: func() { store.wakeAccepted(consumer) }},
-			retries:  &alarm{wake: func() { wakeRetries(store, consumer) }},
+			accepted: &alarm{wake: func() { ls.wakeAccepted(consumer) }},
+			retries:  &alarm{wake: func() { ls.wakeRetries(consumer) }},
 		}
 		if ls.alarms == nil {
 			ls.alarms = map[string]queueAlarms{}
@@ -82,15 +84,15 @@ func (ls *listeners) of(consumer string) []*listener {
 	return slices.DeleteFunc(slices.Clone(ls.all), func(l *listener) bool { return l.consumer != consumer })
 }
 
-// wakeConsumer makes this process's subscriptions to a consumer check for due messages now, instead
+// wake makes this process's subscriptions to a consumer check for due messages now, instead
 // of at their next poll.
-func wakeConsumer(store acceptor, consumer string) {
-	store.wakeAccepted(consumer)
-	wakeRetries(store, consumer)
+func (ls *listeners) wake(consumer string) {
+	ls.wakeAccepted(consumer)
+	ls.wakeRetries(consumer)
 }
 
-func wakeRetries(store acceptor, consumer string) {
-	for _, l := range store.listeners().of(consumer) {
+func (ls *listeners) wakeRetries(consumer string) {
+	for _, l := range ls.of(consumer) {
 		l.drained.Store(false)
 		l.queue.WakeUp()
 	}
@@ -100,7 +102,7 @@ func wakeRetries(store acceptor, consumer string) {
 // have finished, because retries with the same keys may have been blocked behind them. It does
 // nothing if the retry queue is known to have no such retries, so that ordinary traffic causes no
 // extra queries.
-func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
+func (l *listener) wakeBlocked(ctx context.Context, store *components) {
 	if l.drained.Swap(true) {
 		return
 	}
@@ -108,7 +110,7 @@ func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
 	defer cancel()
 	switch found, due, err := keyedRetries(ctx, store, l.consumer); {
 	case err != nil || due:
-		wakeRetries(store, l.consumer)
+		store.listeners.wakeRetries(l.consumer)
 	case found:
 		l.drained.Store(false)
 	}
@@ -116,16 +118,16 @@ func (l *listener) wakeBlocked(ctx context.Context, store acceptor) {
 
 // keyedRetries reports whether a consumer's retry queue may have rows with an ordering key, and
 // whether one of them may be due.
-func keyedRetries(ctx context.Context, store acceptor, consumer string) (found, due bool, err error) {
+func keyedRetries(ctx context.Context, store *components, consumer string) (found, due bool, err error) {
 	queue := rowformat.RetryQueue(consumer)
-	s, ok := store.lifecycle().(*Store)
-	if !ok || !s.has("first_keyed") {
-		stats, err := store.stats(ctx, queue)
+	s, ok := store.queue.(*sqlQueue)
+	if !ok || !s.sql.firstKeyed {
+		stats, err := store.queue.stats(ctx, queue)
 		found = stats.Pending+stats.Leased > 0
 		return found, found, err
 	}
-	err = s.runner().Read(ctx, func(ctx context.Context) (err error) {
-		found, err = s.runner().Row(ctx, "first_keyed", []any{queue}, &due)
+	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
+		found, err = s.db.Row(ctx, "first_keyed", []any{queue}, &due)
 		return err
 	})
 	return found, due, err
@@ -133,13 +135,13 @@ func keyedRetries(ctx context.Context, store acceptor, consumer string) (found, 
 
 // scheduled is called after Postpone has committed a delayed retry. It makes an alarm wake this
 // process's subscribers when the retry is due.
-func scheduled(store acceptor, held *claim, r *record, wait time.Duration) {
+func (ls *listeners) scheduled(held *claim, r *record, wait time.Duration) {
 	if held != nil {
 		held.transitioned()
 	} else {
-		warnOfTopic(store, r)
+		ls.warnOfTopic(r)
 	}
-	if alarms := alarmsOf(store, r.key.Consumer); held != nil && !held.retry {
+	if alarms := ls.alarmsOf(r.key.Consumer); held != nil && !held.retry {
 		alarms.accepted.add(wait)
 	} else {
 		alarms.retries.add(wait)
@@ -148,21 +150,21 @@ func scheduled(store acceptor, held *claim, r *record, wait time.Duration) {
 
 // buried is called after a message was marked as dead. If the message has an ordering key, it wakes
 // the subscribers so that they deliver the next message with that key.
-func buried(store acceptor, held *claim, r *record) {
+func (ls *listeners) buried(held *claim, r *record) {
 	if held != nil {
 		held.transitioned()
 	} else if r.origin.Broker {
-		warnOfTopic(store, r)
+		ls.warnOfTopic(r)
 	}
 	if r.orderingKey != "" {
-		wakeConsumer(store, r.key.Consumer)
+		ls.wake(r.key.Consumer)
 	}
 }
 
 // warnOfTopic logs a warning, once, if this process cannot deliver the failed message r again: it
 // has inbox subscriptions for the message's consumer, but none for the message's topic.
-func warnOfTopic(store acceptor, r *record) {
-	all := store.listeners().of(r.key.Consumer)
+func (ls *listeners) warnOfTopic(r *record) {
+	all := ls.of(r.key.Consumer)
 	if len(all) == 0 || slices.ContainsFunc(all, func(l *listener) bool { return matchesTopic(l.topic, r.topic) }) {
 		return
 	}
@@ -175,8 +177,6 @@ func warnOfTopic(store acceptor, r *record) {
 func matchesTopic(filter, topic string) bool {
 	return filter == "" || topic == "" || topic == filter || topic == storage.EscapeASCII(filter)
 }
-
-func (s *Store) listeners() *listeners { return &s.subscribed }
 
 const (
 	// alarmTick is the longest time by which a wake-up is late.

@@ -1,5 +1,5 @@
 -- Statements that read stored messages and change their state in place, for MySQL and MariaDB.
--- inboxstore/lifecycle.go describes the state transitions. A queue name is a value of the consumer
+-- inboxstore/retries.go describes the state transitions. A queue name is a value of the consumer
 -- column: either a consumer or its retry queue.
 
 -- The table that this file's statements work on. Shared SQL fragments in parts.sql refer to it as

@@ -1,5 +1,5 @@
 -- Statements that replay or give up a page of stored messages, for PostgreSQL. Each does for several
--- rows what the statement in its comment does for one. See inboxstore/lifecycle_bulk.go.
+-- rows what the statement in its comment does for one. See inboxstore/retries_bulk.go.
 
 -- Expands $1, a JSON array of objects, into the table g. Each statement documents its fields.
 -- part: records

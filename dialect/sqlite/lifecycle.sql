@@ -1,5 +1,5 @@
 -- Statements that read stored messages and change their state in place, for SQLite.
--- inboxstore/lifecycle.go describes the state transitions. A queue name is a value of the consumer
+-- inboxstore/retries.go describes the state transitions. A queue name is a value of the consumer
 -- column: either a consumer or its retry queue.
 
 -- Returns the sequence number and state of a stored message, or no row if there is none.

@@ -44,6 +44,20 @@ func New(work *uow.UnitOfWork, file string) *Feature {
 	})}
 }
 
+// Has is like [sqlrun.Runner.Has]. It does not query the database.
+func (f *Feature) Has(names ...string) bool {
+	db, err := f.load()
+	return err == nil && db.Has(names...)
+}
+
+// Choose is like [sqlrun.Runner.Choose]. It does not query the database.
+func (f *Feature) Choose(names ...string) string {
+	if db, err := f.load(); err == nil {
+		return db.Choose(names...)
+	}
+	return sqlrun.Skip
+}
+
 // Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
 // that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
 // Table scans are disabled while fn runs; see package sqlrun. A transaction of

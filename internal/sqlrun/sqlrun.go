@@ -89,8 +89,11 @@ func (r *Runner) Choose(names ...string) string {
 
 // Exec runs a statement in the transaction of ctx, and returns the number of affected rows.
 func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, error) {
+	if name == Skip {
+		return 0, nil
+	}
 	conn, err := r.conn(ctx)
-	if err != nil || name == Skip {
+	if err != nil {
 		return 0, err
 	}
 	return runVariant(ctx, r, name, func(query string) (int64, error) { return conn.Exec(ctx, query, args...) })
@@ -106,6 +109,11 @@ func (r *Runner) Each(ctx context.Context, name string, args []any, fn func(Scan
 	return sqlrows.Each(rows, fn)
 }
 
+// Run is like [Runner.Each], but discards the rows.
+func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
+	return r.Each(ctx, name, args, func(Scan) error { return nil })
+}
+
 // Row runs a statement in the transaction of ctx, and scans its first row, if any, into dest.
 func (r *Runner) Row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
 	rows, err := r.query(ctx, name, args)
@@ -116,8 +124,11 @@ func (r *Runner) Row(ctx context.Context, name string, args []any, dest ...any) 
 }
 
 func (r *Runner) query(ctx context.Context, name string, args []any) (uow.Rows, error) {
+	if name == Skip {
+		return nil, nil
+	}
 	conn, err := r.conn(ctx)
-	if err != nil || name == Skip {
+	if err != nil {
 		return nil, err
 	}
 	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })

@@ -1,0 +1,55 @@
+package inboxstore
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// components holds the parts of a Store or a Memory that their common code uses, such as a [Subscriber].
+type components struct {
+	// origin is equal for stores that are known to share their rows. Comparing the stores is not enough,
+	// because an application can wrap a store or create two on one unit of work.
+	origin    any
+	queue     queueComponent
+	retries   retriesComponent
+	listeners *listeners
+	public    publicStore // the store itself, without the application's wrappers
+}
+
+// queueComponent stores accepted messages, and starts the deliveries of stored messages.
+type queueComponent interface {
+	counter
+	checkStored(envelopes []outboxstore.Envelope) error
+	appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error)
+	openQueue(consumer string) outboxstore.Source
+	completeUnhandled(ctx context.Context, held *claim) error
+	// start records that the delivery has started. It reports whether held is still the lease.
+	start(ctx context.Context, held *claim) (current bool, err error)
+}
+
+// counter counts stored messages.
+type counter interface {
+	stats(ctx context.Context, queue string) (outboxstore.Stats, error)
+	countRetrying(ctx context.Context, consumer string) (int64, error)
+}
+
+// retriesComponent holds failure counts and the retry queues.
+type retriesComponent interface {
+	openRetries(consumer, topic string) retryQueue // nil if the dialect has no retry queue
+	failureCount(ctx context.Context, key inbox.Key) (int, error)
+	// neverFailed reports whether the leased row of the retry queue is known to have no last error.
+	neverFailed(ctx context.Context, held *claim) (bool, error)
+}
+
+// publicStore lists the exported methods that a Subscriber calls, but that [Acceptor] does not have.
+type publicStore interface {
+	pauses.Source
+	Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (int, time.Duration, error)
+	Bury(ctx context.Context, d inbox.Dead) error
+	Forget(ctx context.Context, consumer, messageID string) error
+	Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
+}

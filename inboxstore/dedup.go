@@ -1,0 +1,340 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+)
+
+// sqlDedup owns the inbox rows, which are the deduplication records.
+type sqlDedup struct {
+	db          *sqlrun.Runner
+	sql         dedupStatements
+	pauses      *pauses.Table // a rename copies the pause
+	lockWait    time.Duration
+	lockWaitArg any                    // lockWait as the argument of a statement
+	searchPath  atomic.Pointer[string] // the last search path that begin read, or nil
+	formerNames sync.Map               // consumer to former name, while rows with that name remain
+	renames     sync.Map               // consumer to former name
+}
+
+// dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
+type dedupStatements struct {
+	begin, find                            variants
+	findBatch                              string
+	findColumns, findBatchColumns          int // older statements lack the last column, the original's ID
+	retryExists, leaseLeft                 string
+	fenceLedger, nameConsumer              string
+	keylessBatch, fenceOne, guard, renames bool
+}
+
+// variants names a statement, and a cheaper statement with the same arguments and results for messages
+// without an idempotency key.
+type variants struct{ general, keyless string }
+
+func (v variants) of(key inbox.Key) string {
+	if key.IdempotencyKey == "" {
+		return v.keyless
+	}
+	return v.general
+}
+
+func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table) *sqlDedup {
+	sql := dedupStatements{
+		begin: variants{"begin", db.Choose("begin_keyless", "begin")},
+		find:  variants{"find_first", db.Choose("find_first_keyless", "find_first")}, findColumns: 2,
+		findBatch: "find_batch_first", findBatchColumns: 3,
+		retryExists: db.Choose("retry_exists"), leaseLeft: db.Choose("lease_left"),
+		fenceLedger: db.Choose("fence_ledger"), nameConsumer: db.Choose("name_consumer"),
+		keylessBatch: db.Has("begin_batch_keyless"),
+		fenceOne:     db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
+		guard:        db.Has("guard", "unguard"),                     // guard without unguard would fail every commit
+		renames:      db.Has("name_consumer"),
+	}
+	if !db.Has("find_first") {
+		sql.find, sql.findColumns = variants{"find", "find"}, 1
+	}
+	if !db.Has("find_batch_first") {
+		sql.findBatch, sql.findBatchColumns = "find_batch", 2
+	}
+	return &sqlDedup{db: db, sql: sql, pauses: paused, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
+}
+
+// States of an inbox row, as stored in inbox_messages.
+const (
+	stateFresh     = "fresh" // not stored; begin returns it for a row that it has just inserted
+	stateProcessed = "p"
+	stateAccepted  = "a" // accepted but not yet processed; the message is in inbox_stored
+	stateLeased    = "l" // being handled outside a transaction
+)
+
+// findTries limits how often TryBegin attempts to insert the inbox row. It tries again if the
+// conflicting row has disappeared or had an expired lease.
+const findTries = 3
+
+// TryBegin deduplicates a delivery by inserting its inbox row in the unit of work of ctx. If a
+// [Subscriber] is delivering a message that Accept stored, TryBegin updates the existing row
+// instead. Call it before any other statement in the transaction. The outcome is one of:
+//   - [inbox.Fresh]: run the handler. The message counts as processed if the transaction commits.
+//   - [inbox.Duplicate]: the consumer has already processed or accepted the message.
+//   - [inbox.InFlight]: roll back, because another delivery may be handling the message or may have
+//     processed it. For example, that delivery holds a lease, or was still running when [LockWait]
+//     expired.
+//
+// A serialization failure is returned as an error that wraps the driver's error. Call TryBegin
+// again in a new transaction.
+func (s *Store) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	if err := errors.Join(key.Validate(), s.Validate()); err != nil {
+		return inbox.InFlight, err
+	}
+	return s.dedup.tryBegin(ctx, key)
+}
+
+func (s *sqlDedup) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	if claimOf(s.db.Work(), key) != nil {
+		outcomes, err := s.fence(ctx, []inbox.Key{key})
+		return outcomes[0], err
+	}
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	outcome, _, err := s.deduplicate(ctx, key, opts)
+	return outcome, err
+}
+
+// deduplicate inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has
+// leased the message, it also returns the time left on that lease.
+func (s *sqlDedup) deduplicate(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
+	for range findTries {
+		state, first, err := s.begin(ctx, key)
+		freed, stale := true, false
+		if err == nil && state == stateLeased {
+			freed, left, err = s.expire(ctx, key)
+		}
+		if err == nil && state == stateFresh {
+			stale, err = s.discardStale(ctx, key, opts)
+		}
+		switch {
+		case s.db.Work().Class(err) == dialect.LockTimeout:
+			return inbox.InFlight, 0, nil
+		case err != nil:
+			return inbox.InFlight, 0, fmt.Errorf("inboxstore: begin: %w", err)
+		case stale:
+			return inbox.InFlight, 0, nil
+		case state == stateFresh:
+			return inbox.Fresh, 0, nil
+		case state == stateAccepted && key.Claim != nil:
+			return inbox.InFlight, 0, errOtherStore
+		case handled(state):
+			inbox.TellFirst(ctx, key, inbox.First{MessageID: first, Accepted: state == stateAccepted})
+			return inbox.Duplicate, 0, nil
+		case !freed && left > 0:
+			return inbox.InFlight, left, nil
+		}
+	}
+	return inbox.InFlight, 0, nil
+}
+
+// handled reports whether an inbox row in this state makes a new delivery a duplicate.
+func handled(state string) bool { return state == stateProcessed || state == stateAccepted }
+
+// begin inserts the inbox row. It returns stateFresh, or the state and message ID of the
+// conflicting row. If the insert cannot see that row, begin runs a second query. At Read Committed,
+// that query sees rows that were committed while the insert was waiting.
+func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first string, err error) {
+	// The driver's interfaces move all of these to the heap, so they share one allocation.
+	call := &struct {
+		args        [5]any
+		dest        [2]any
+		found, path sqlrows.Text
+	}{args: [5]any(s.beginArgs(key))}
+	lastPath := deref(s.searchPath.Load())
+	call.found.String, call.path.String, call.dest = stateFresh, lastPath, [2]any{&call.found, &call.path}
+	read, err := s.db.Row(ctx, s.sql.begin.of(key), call.args[:], call.dest[:]...)
+	if read && err == nil {
+		if call.path.String != lastPath {
+			path := call.path.String
+			s.searchPath.Store(&path)
+		}
+		err = s.keepTables(ctx, call.path.String)
+	}
+	switch {
+	case err != nil:
+		return "", key.MessageID, err
+	case call.found.Valid:
+		return call.found.String, key.MessageID, nil
+	}
+	return s.find(ctx, key)
+}
+
+// keepTables ensures that later statements in the transaction find the library's tables, even if
+// the handler changes search_path.
+func (s *sqlDedup) keepTables(ctx context.Context, path string) error {
+	if !strings.HasPrefix(path, "{") { // the dialect has no schemas, or its statement does not return them
+		return nil
+	}
+	return s.db.Work().KeepTables(ctx, path)
+}
+
+// beginArgs returns the arguments of the begin, expire and lease_left statements. Custom dialects
+// depend on this exact list; see dialect/statements.go.
+func (s *sqlDedup) beginArgs(key inbox.Key) []any {
+	return []any{s.lockWaitArg, key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
+}
+
+func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, first string, err error) {
+	_, err = s.db.Row(ctx, s.sql.find.of(key), lookup(key), []any{&state, &first}[:s.sql.findColumns]...)
+	return state, first, err
+}
+
+// lookup returns the arguments of the find and find_first statements.
+func lookup(key inbox.Key) []any {
+	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
+}
+
+// Complete is called after the handler has succeeded. It does nothing, because the row that
+// [Store.TryBegin] inserted marks the message as processed when the transaction commits.
+func (s *Store) Complete(context.Context, inbox.Key) error { return nil }
+
+// Abandon reports whether a redelivery of a failed message will be handled again. It only reads, in
+// a separate transaction.
+//
+// It returns true unless the message is recorded as processed, for example because the handler
+// committed the transaction before it failed. Abandon keeps that record, because handling the
+// message again would repeat the committed writes.
+func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
+	if err := s.Validate(); err != nil {
+		return false, err
+	}
+	return s.dedup.abandon(ctx, key)
+}
+
+func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
+	var state string
+	var found bool
+	err := s.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
+		found, err = s.db.Row(ctx, "exists", []any{key.Consumer, key.MessageID}, &state)
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("inboxstore: abandon: %w", err)
+	}
+	return !found || state == stateAccepted || state == stateLeased, nil
+}
+
+// Seen reports whether the consumer has already processed or accepted a message. It is a fast path
+// for deliveries that are likely to be duplicates: it uses no transaction and waits for no lock, so
+// it needs one round trip where [Store.TryBegin] needs three.
+//
+// True means that the delivery can be skipped. False is inconclusive, because the message may be
+// running, dead or new; call TryBegin to decide. Seen always returns false if the driver does not
+// implement uow.Looker.
+func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+	if err := key.Validate(); err != nil {
+		return false, err
+	}
+	if s.Validate() != nil || key.Claim != nil {
+		return false, s.Validate() // a claimed message has an inbox row but is not processed yet
+	}
+	return s.dedup.seen(ctx, key)
+}
+
+func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
+	state, id, err := s.peekState(ctx, key)
+	if s.db.Work().Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover
+		state, id, err = s.peekState(ctx, key)
+	}
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return false, nil
+	case err != nil:
+		return false, fmt.Errorf("inboxstore: check for a duplicate: %w", err)
+	}
+	if handled(state) {
+		inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})
+	}
+	return handled(state), nil
+}
+
+func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
+	_, err = s.db.LookRow(ctx, s.sql.find.of(key), lookup(key), []any{&state, &id}[:s.sql.findColumns]...)
+	return state, id, err
+}
+
+// A delayed retry is stale if its row was deleted from the retry queue after a subscriber leased
+// it. For example, a redelivery from the broker processes the message, and Purge then deletes both
+// the inbox row and the retry's row. Without the inbox row, the retry would look like a new message
+// and be processed twice. TryBegin therefore returns inbox.InFlight for a stale retry, and the
+// handler does not run.
+
+// retryClaim returns the subscriber's lease on the message if a store with the given origin is
+// delivering it from the retry queue, and nil otherwise.
+func retryClaim(ctx context.Context, origin any, key inbox.Key, opts delivery.BeginOptions) *claim {
+	if key.Claim == nil {
+		key.Claim = opts.Claims[key.MessageID]
+	}
+	held := heldBy(ctx, key)
+	if held == nil || !held.retry || !held.belongsTo(origin) {
+		return nil
+	}
+	return held
+}
+
+// isAcked reports whether the delivery has been acked. An ack deletes the row of a delayed retry,
+// and a middleware may ack before the handler runs. In that case the missing row does not mean that
+// the message was processed, so the handler must still run.
+func (c *claim) isAcked() bool {
+	select {
+	case <-c.acked:
+		return true
+	default:
+		return false
+	}
+}
+
+// discardStale reports whether key belongs to a delayed retry whose row was deleted from the retry
+// queue during the delivery. Such a message may already be processed, so discardStale also deletes
+// the inbox row that the caller has just inserted. Call it after that insert: an earlier check
+// could miss a Purge that runs just before the insert.
+func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
+	held := retryClaim(ctx, s.db.Work(), key, opts)
+	if held == nil || s.sql.retryExists == sqlrun.Skip {
+		return false, nil
+	}
+	var one int
+	found, err := s.db.Row(ctx, s.sql.retryExists, []any{key.Consumer, key.MessageID, held.lease.Seq}, &one)
+	if err != nil || found || held.isAcked() {
+		return false, err
+	}
+	err = s.db.Borrowed(func(ctx context.Context) error {
+		_, err := s.db.Exec(ctx, "unstage", key.Consumer, key.MessageID)
+		return err
+	})(ctx)
+	return true, err
+}
+
+// requireUnhandled returns an error if the message is already processed or accepted, or is being
+// handled. To find out, it inserts the message's inbox row and deletes it again. If it returns nil,
+// concurrent deliveries of the message block until the transaction of ctx ends.
+func (s *sqlDedup) requireUnhandled(ctx context.Context, r *record) error {
+	outcome, _, err := s.deduplicate(ctx, r.confirmedKey(), delivery.BeginOptions{})
+	if err = unlessFresh(outcome, err); err == nil {
+		_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+	}
+	return err
+}
+
+// inboxState returns the state of a message's inbox row, or "" if there is no row.
+func (s *sqlDedup) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
+	_, err = s.db.Row(ctx, "exists", []any{consumer, id}, &state)
+	return state, err
+}

@@ -1,0 +1,280 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+)
+
+// MaxBatch is the maximum number of keys that [Store.TryBeginBatch] accepts.
+const MaxBatch = 1000
+
+// TryBeginBatch is like [Store.TryBegin] for up to [MaxBatch] messages of one consumer. It returns
+// one outcome per key, in the same order.
+//
+// If two keys identify the same new message, the first is [inbox.Fresh] and the second is
+// [inbox.Duplicate]. The second outcome is valid only if the transaction commits.
+//
+// If another delivery locks one of the rows for longer than [LockWait], the error has the class
+// dialect.LockTimeout and does not identify the message. Call TryBegin for each message separately
+// in that case.
+//
+// A batch of new messages from a broker costs one SQL statement. Duplicates add one statement in
+// total, and so do accepted messages. Each delayed retry of a message from a broker adds one
+// statement.
+func (s *Store) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	return s.dedup.tryBeginBatch(ctx, keys, s.lockWait)
+}
+
+// tryBeginBatch uses wait as the lock timeout for inserting the inbox rows.
+func (s *sqlDedup) tryBeginBatch(ctx context.Context, keys []inbox.Key, wait time.Duration) ([]inbox.Outcome, error) {
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	return fenceOrBegin(ctx, s.db.Work(), keys, s.fence, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+		return s.beginBatch(ctx, keys, wait, opts)
+	})
+}
+
+func (s *sqlDedup) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Duration, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
+	b, err := newKeyBatch(keys)
+	if err != nil || len(keys) == 0 {
+		return nil, err
+	}
+	if err := s.insertBatch(ctx, b, wait); err != nil {
+		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
+	}
+	if err := s.findBatch(ctx, b); err != nil {
+		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
+	}
+	for i, key := range keys {
+		if b.results[i] != inbox.Fresh {
+			continue
+		}
+		if stale, err := s.discardStale(ctx, key, opts); err != nil {
+			return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
+		} else if stale {
+			b.results[i] = inbox.InFlight
+		}
+	}
+	return b.outcomes(ctx), nil
+}
+
+// keyBatch holds the keys of one TryBeginBatch call and their intermediate results. A slot is an
+// index into keys.
+type keyBatch struct {
+	keys    []inbox.Key
+	results []inbox.Outcome  // InFlight until a statement determines the outcome
+	firsts  []inbox.First    // the original message of each Duplicate
+	repeats []int            // slots of keys that duplicate an earlier key
+	rows    []wireKey        // the remaining keys, in insertion order
+	slots   map[identity]int // the slot of each identity in rows
+}
+
+// wireKey is the JSON form of a key in the statements of batch.sql.
+type wireKey struct {
+	N      int    `json:"n"`
+	ID     string `json:"id"`
+	Tenant string `json:"tenant"`
+	Key    any    `json:"key"` // text or null
+	slot   int
+}
+
+func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
+	if len(keys) > MaxBatch {
+		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), MaxBatch)
+	}
+	b := &keyBatch{keys: keys, results: make([]inbox.Outcome, len(keys)), firsts: make([]inbox.First, len(keys)), slots: make(map[identity]int, len(keys))}
+	b.rows = make([]wireKey, 0, len(keys))
+	for i, key := range keys {
+		if err := key.Validate(); err != nil {
+			return nil, err
+		}
+		if key.Consumer != keys[0].Consumer {
+			return nil, errors.New("inboxstore: the batch mixes keys of two consumers; use a separate batch for each consumer")
+		}
+		b.results[i] = inbox.InFlight
+		ids := identities(key)
+		if slices.ContainsFunc(ids, func(id identity) bool { _, taken := b.slots[id]; return taken }) {
+			b.repeats = append(b.repeats, i)
+			continue
+		}
+		for _, id := range ids {
+			b.slots[id] = i
+		}
+		b.rows = append(b.rows, wireKey{ID: key.MessageID, Tenant: key.Tenant, Key: nullable(key.IdempotencyKey), slot: i})
+	}
+	slices.SortFunc(b.rows, func(x, y wireKey) int { return byIdentity(identities(keys[x.slot]), identities(keys[y.slot])) })
+	for n := range b.rows {
+		b.rows[n].N = n
+	}
+	return b, nil
+}
+
+// byIdentity defines the order in which rows are inserted. A consistent order prevents deadlocks
+// between transactions that insert the same messages. A message with an idempotency key is sorted
+// by that key, because its duplicates have the same key but often a different ID.
+func byIdentity(a, b []identity) int {
+	x, y := a[len(a)-1], b[len(b)-1]
+	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
+}
+
+// insertBatch inserts the rows that do not exist yet and marks their keys as Fresh.
+func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
+	statement, args, err := s.insertStatement(b, wait)
+	if err != nil {
+		return err
+	}
+	var path *string
+	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
+		var fresh *string
+		if err := scan(&fresh, &path); err != nil || fresh == nil {
+			return err
+		}
+		return b.markFresh(*fresh)
+	})
+	if err != nil {
+		return err
+	}
+	return s.keepTables(ctx, deref(path))
+}
+
+// insertStatement returns the cheapest statement that inserts the rows of b.
+func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any, _ error) {
+	args = []any{lockTimeout(wait), b.keys[0].Consumer}
+	if !s.sql.keylessBatch || slices.ContainsFunc(b.rows, func(row wireKey) bool { return row.Tenant != "" || row.Key != nil }) {
+		list, err := json.Marshal(b.rows)
+		return "begin_batch", append(args, string(list)), err
+	}
+	ids := make([]string, len(b.rows))
+	for i, row := range b.rows {
+		ids[i] = row.ID
+	}
+	return "begin_batch_keyless", append(args, textList(ids), len(ids)), nil
+}
+
+// markFresh marks the inserted keys. inserted is a JSON array of their message IDs, or "all".
+func (b *keyBatch) markFresh(inserted string) error {
+	if inserted == "all" {
+		for _, row := range b.rows {
+			b.results[row.slot] = inbox.Fresh
+		}
+		return nil
+	}
+	var ids []string
+	if err := json.Unmarshal([]byte(inserted), &ids); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		i, given := b.slots[identities(inbox.Key{Consumer: b.keys[0].Consumer, MessageID: id})[0]]
+		if !given {
+			return fmt.Errorf("the database inserted message %q, which is not in the batch", inbox.Clean(id, inbox.MaxID))
+		}
+		b.results[i] = inbox.Fresh
+	}
+	return nil
+}
+
+// findBatch reads the existing inbox rows that prevented the insert of some keys. If such a row has
+// been deleted since the insert, its key keeps the outcome InFlight, and the message is checked
+// again when it is redelivered.
+func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
+	if !slices.Contains(b.results, inbox.InFlight) {
+		return nil
+	}
+	there := slices.DeleteFunc(slices.Clone(b.rows), func(row wireKey) bool { return b.results[row.slot] == inbox.Fresh })
+	if len(there) == 0 {
+		return nil
+	}
+	list, err := json.Marshal(there)
+	if err != nil {
+		return err
+	}
+	var n int
+	var state, id *string
+	dest := []any{&n, &state, &id}[:s.sql.findBatchColumns]
+	return s.db.Each(ctx, s.sql.findBatch, []any{b.keys[0].Consumer, string(list)}, func(scan sqlrun.Scan) error {
+		if err := scan(dest...); err != nil {
+			return err
+		}
+		slot := b.rows[n].slot
+		if deref(state) == stateAccepted && b.keys[slot].Claim != nil {
+			return errOtherStore
+		}
+		if handled(deref(state)) {
+			b.results[slot], b.firsts[slot] = inbox.Duplicate, inbox.First{MessageID: deref(id), Accepted: *state == stateAccepted}
+		}
+		return nil
+	})
+}
+
+// outcomes returns the final results. A key that duplicates an earlier key in the batch is
+// Duplicate, or InFlight if the earlier key is InFlight.
+func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
+	for _, i := range b.repeats {
+		b.results[i] = inbox.Duplicate
+		for _, id := range identities(b.keys[i]) {
+			first, found := b.slots[id]
+			switch {
+			case !found:
+			case b.results[first] == inbox.InFlight:
+				b.results[i] = inbox.InFlight
+			case b.results[first] == inbox.Fresh:
+				b.firsts[i] = inbox.First{MessageID: b.keys[first].MessageID}
+			default:
+				b.firsts[i] = b.firsts[first]
+			}
+		}
+	}
+	for i, key := range b.keys {
+		if b.results[i] == inbox.Duplicate {
+			inbox.TellFirst(ctx, key, b.firsts[i])
+		}
+	}
+	return b.results
+}
+
+// sharedWait is the lock timeout for inserting the inbox rows of a transaction that several
+// messages share. The insert waits if a concurrent transaction is handling one of those messages.
+// The timeout is short because that wait delays all of them, whereas with a transaction per message
+// it would delay only one.
+const sharedWait = time.Second
+
+// TryBeginShared is like [Store.TryBeginBatch] for a shared transaction, in which the handlers of
+// the messages run one after another.
+//
+// All inbox rows are inserted before the first handler runs. If a handler committed the
+// transaction, the remaining messages would wrongly count as processed. To prevent this, any commit
+// fails and rolls the transaction back until the returned end function is called. Call end after
+// the last handler, before committing.
+//
+// If the dialect cannot block commits in this way, TryBeginShared writes nothing and returns
+// [errors.ErrUnsupported].
+func (s *Store) TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
+	if err := s.Validate(); err != nil {
+		return nil, nil, err
+	}
+	return s.dedup.tryBeginShared(ctx, keys)
+}
+
+func (s *sqlDedup) tryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
+	if !s.sql.guard {
+		return nil, nil, errors.ErrUnsupported
+	}
+	if outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedWait)); err == nil {
+		_, err = s.db.Exec(ctx, "guard")
+	}
+	return outcomes, func(ctx context.Context) error {
+		_, err := s.db.Exec(ctx, "unguard")
+		return err
+	}, err
+}

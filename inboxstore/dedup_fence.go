@@ -1,0 +1,181 @@
+package inboxstore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// fenceOrBegin returns the TryBegin outcome for each key of a batch. It splits the keys in two:
+//   - Messages that Accept stored and that a store with the given origin is delivering already have
+//     an inbox row. The fence argument marks them as processed.
+//   - For the others, the begin argument inserts inbox rows.
+func fenceOrBegin(ctx context.Context, origin any, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
+	var claimed, others []int
+	var twins [][]int
+	rows := map[int64]bool{}
+	for i, key := range keys {
+		switch c := claimOf(origin, key); {
+		case c == nil:
+			others = append(others, i)
+		case rows[c.lease.Seq]: // an old and a new lease on one row; fence separately to see which is valid
+			twins = append(twins, []int{i})
+		default:
+			rows[c.lease.Seq] = true
+			claimed = append(claimed, i)
+		}
+	}
+	outcomes := make([]inbox.Outcome, len(keys))
+	for _, slots := range append([][]int{claimed}, twins...) {
+		if err := fence.some(ctx, keys, slots, outcomes); err != nil {
+			return nil, err
+		}
+	}
+	return outcomes, begin.some(ctx, keys, others, outcomes)
+}
+
+// beginFunc performs TryBegin for several keys in the unit of work of ctx. It returns one outcome
+// per key.
+type beginFunc func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error)
+
+// some calls f for the keys at the indexes in slots, and writes the results to the same indexes of
+// outcomes.
+func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outcomes []inbox.Outcome) error {
+	if len(slots) == 0 {
+		return nil
+	}
+	part := keys
+	if len(slots) < len(keys) {
+		part = make([]inbox.Key, len(slots))
+		for n, i := range slots {
+			part[n] = keys[i]
+		}
+	}
+	found, err := f(ctx, part)
+	for n, outcome := range found {
+		outcomes[slots[n]] = outcome
+	}
+	return err
+}
+
+// fence marks accepted messages as processed if their lease tokens are still current, so the lease
+// token acts as a fencing token. It runs as the first statement in the unit of work of ctx. No two
+// keys may refer to the same row. Each outcome is one of:
+//   - [inbox.Fresh]: the message is processed if the transaction commits. It cannot be claimed
+//     again while the transaction is open.
+//   - [inbox.Duplicate]: another delivery has processed the message.
+//   - [inbox.InFlight]: the lease is lost, and the message is not processed yet.
+func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+	outcomes, fenced := make([]inbox.Outcome, len(keys)), make([]bool, len(keys))
+	claims, leases := make([]*claim, len(keys)), make([]outboxstore.Lease, len(keys))
+	for i, key := range keys {
+		c := claimOf(s.db.Work(), key)
+		claims[i], leases[i], outcomes[i] = c, c.lease, inbox.InFlight
+		c.begin()
+	}
+	defer func() {
+		for i, c := range claims {
+			if !fenced[i] {
+				c.end(outcomes[i] == inbox.Duplicate)
+			}
+		}
+	}()
+	current, err := s.complete(ctx, leases)
+	if err != nil {
+		return outcomes, fmt.Errorf("inboxstore: mark a message stored with Accept as processed: %w", err)
+	}
+	for i, c := range claims {
+		if !current[c.lease.Seq] {
+			state, _, err := s.find(ctx, keys[i])
+			if err != nil {
+				return outcomes, err
+			}
+			if state == stateProcessed {
+				outcomes[i] = inbox.Duplicate
+			}
+			continue
+		}
+		if err := s.db.Work().AfterEnd(ctx, c.end); err != nil {
+			return outcomes, err
+		}
+		outcomes[i], fenced[i] = inbox.Fresh, true
+	}
+	return outcomes, nil
+}
+
+// complete marks messages as processed in the transaction of ctx, if their leases are still
+// current. It returns the row numbers of the messages that it marked.
+func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
+	statement, args, err := s.fenceStatement(leases)
+	if err != nil {
+		return nil, err
+	}
+	seqs = make(map[int64]bool, len(leases))
+	var row fencedRow
+	dest := []any{&row.value}
+	read := func(scan sqlrun.Scan) error {
+		if err := scan(dest...); err != nil {
+			return err
+		}
+		seq, err := row.parse()
+		seqs[seq] = true
+		return err
+	}
+	err = s.db.WhileSmall(ctx, "before_"+statement, func() error { return s.db.Each(ctx, statement, args, read) })
+	if err == nil && len(seqs) > 0 {
+		err = errors.Join(s.keepTables(ctx, row.path), s.db.Run(ctx, s.sql.fenceLedger, args...))
+	}
+	return seqs, err
+}
+
+// fencedRow is a result of the fence statement.
+type fencedRow struct {
+	value any // the row number, or text with the row number and the search path
+	path  string
+}
+
+// parse returns the row number, and sets r.path.
+func (r *fencedRow) parse() (seq int64, err error) {
+	var text string
+	switch v := r.value.(type) {
+	case string:
+		text = v
+	case []byte:
+		text = string(v)
+	default:
+		text = fmt.Sprint(v)
+	}
+	text, r.path, _ = strings.Cut(text, " ")
+	return strconv.ParseInt(text, 10, 64)
+}
+
+// fenceStatement returns the name and arguments of the statement that marks the leased messages as
+// processed.
+func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string, args []any, err error) {
+	if len(leases) == 1 && s.sql.fenceOne {
+		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}, nil
+	}
+	text, err := wireLeases(leases)
+	return "fence", []any{text}, err
+}
+
+// wireLeases encodes leases as JSON, for use as a single statement parameter.
+func wireLeases(leases []outboxstore.Lease) (string, error) {
+	type wireLease struct {
+		Seq     int64  `json:"seq"`
+		Receipt string `json:"receipt"`
+	}
+	list := make([]wireLease, len(leases))
+	for i, l := range leases {
+		list[i] = wireLease{l.Seq, l.Receipt}
+	}
+	text, err := json.Marshal(list)
+	return string(text), err
+}

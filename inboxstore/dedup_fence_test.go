@@ -1,0 +1,36 @@
+package inboxstore
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// unconnected is a driver for a test that runs no statement.
+type unconnected struct{ uow.Beginner }
+
+func (unconnected) Validate() error { return nil }
+
+// B4: a single message is marked as processed with the cheaper statement, if the dialect has it.
+func TestB4_SingleMessageUsesFenceOne(t *testing.T) {
+	one := []outboxstore.Lease{{Seq: 1, Receipt: "r"}}
+	for _, test := range []struct {
+		dialect dialect.Dialect
+		leases  []outboxstore.Lease
+		want    string
+	}{
+		{dialect.Postgres, one, "fence_one"},
+		{dialect.Postgres, append(one, outboxstore.Lease{Seq: 2, Receipt: "r"}), "fence"},
+		{dialect.SQLite, one, "fence"},
+	} {
+		store := New(uow.New(unconnected{}, test.dialect))
+		require.NoError(t, store.Validate())
+		statement, _, err := store.dedup.fenceStatement(test.leases)
+		require.NoError(t, err)
+		require.Equal(t, test.want, statement)
+	}
+}

@@ -1,0 +1,119 @@
+package inboxstore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+)
+
+// TakeLease is like [Store.TryBegin] for a message that will be handled outside a transaction. If
+// the outcome is [inbox.Fresh], the caller holds the returned lease after the unit of work of ctx
+// commits. The lease lasts for d, measured by the database's clock.
+//
+// TakeLease takes over an expired lease. If another delivery still holds the lease, the outcome is
+// [inbox.InFlight] and [inbox.Lease.Left] is the time remaining.
+//
+// End the lease with [Store.CompleteLease] or [Store.ReleaseLease].
+func (s *Store) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error) {
+	if err := errors.Join(validateLease(key, d), s.Validate()); err != nil {
+		return inbox.InFlight, inbox.Lease{}, err
+	}
+	return s.dedup.takeLease(ctx, key, d)
+}
+
+func (s *sqlDedup) takeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error) {
+	outcome, left, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
+	if err != nil || outcome != inbox.Fresh {
+		return outcome, inbox.Lease{Left: left}, err
+	}
+	lease := inbox.Lease{Receipt: rand.Text()}
+	err = s.changeLease(ctx, "lease", key, lease, d.Microseconds())
+	return outcome, lease, err
+}
+
+// RenewLease sets the lease to expire d from now, in the unit of work of ctx. It returns
+// [inbox.ErrLeaseLost] if the caller no longer holds the lease.
+func (s *Store) RenewLease(ctx context.Context, key inbox.Key, lease inbox.Lease, d time.Duration) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	return s.dedup.changeLease(ctx, "renew_lease", key, lease, d.Microseconds())
+}
+
+// CompleteLease marks a leased message as processed, in the unit of work of ctx. It returns
+// [inbox.ErrLeaseLost] if the caller no longer holds the lease. The caller must then roll back the
+// transaction, including all writes that depend on the message.
+func (s *Store) CompleteLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	return s.dedup.changeLease(ctx, "complete_lease", key, lease)
+}
+
+// ReleaseLease ends the lease on an unprocessed message, in the unit of work of ctx, so that the
+// next delivery can run immediately. It returns [inbox.ErrLeaseLost] if the caller no longer holds
+// the lease.
+func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lease) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	if c := claimOf(s.work, key); c != nil { // the Subscriber owns this lease and releases it
+		c.settle(false)
+		return nil
+	}
+	return s.dedup.changeLease(ctx, "release_lease", key, lease)
+}
+
+// changeLease runs a statement that changes the message's inbox row only if the lease token
+// matches.
+func (s *sqlDedup) changeLease(ctx context.Context, statement string, key inbox.Key, lease inbox.Lease, more ...any) error {
+	var n int64
+	err := s.db.WhileSmall(ctx, "before_lease", func() (err error) {
+		n, err = s.db.Exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
+		return err
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("inboxstore: %s: %w", statement, err)
+	case n == 0:
+		return inbox.ErrLeaseLost
+	}
+	return nil
+}
+
+// expire deletes the message's inbox row if its lease has expired. Otherwise it returns the time
+// left on the lease.
+func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
+	args := s.beginArgs(key)
+	var micros, n int64
+	if _, err := s.db.Row(ctx, s.sql.leaseLeft, args, &micros); err != nil || micros > 0 {
+		return false, microseconds(micros), err
+	}
+	var restored *string
+	var current int64
+	// The statement looks up two rows, for which the limit of before_lease is too low. It runs only
+	// after a conflict with a leased row, so it can afford the round trips at any table size.
+	err = s.db.Borrowed(func(ctx context.Context) error {
+		_, err := s.db.Row(ctx, "expire", args, &n, &current, &restored)
+		return err
+	})(ctx)
+	return n > 0, microseconds(max(micros, current)), err
+}
+
+// MinLease is the shortest lease duration that [Store.TakeLease] accepts.
+const MinLease = 100 * time.Millisecond
+
+func validateLease(key inbox.Key, d time.Duration) error {
+	if key.Claim != nil {
+		return errors.New("inboxstore: the inbox is already delivering this message under a lease; call TryBegin instead of TakeLease")
+	}
+	if d < MinLease {
+		return fmt.Errorf("inboxstore: the lease is %s; use at least %s", d, MinLease)
+	}
+	return key.Validate()
+}

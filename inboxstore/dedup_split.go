@@ -1,0 +1,47 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// sqlParts implements [ident.PartStore] for a Store.
+type sqlParts struct {
+	dedup       *sqlDedup
+	transitions transitions
+}
+
+func (p sqlParts) MarkSplitting(ctx context.Context, consumer string) error {
+	return p.dedup.db.Own(ctx, func(ctx context.Context) error { return p.dedup.markSplit(ctx, consumer) })
+}
+
+func (s *sqlDedup) markSplit(ctx context.Context, consumer string) error {
+	return s.db.Run(ctx, s.sql.nameConsumer, rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker)
+}
+
+// copySplitMark marks a renamed consumer if its former name is marked.
+func (s *sqlDedup) copySplitMark(ctx context.Context, former, consumer string) error {
+	if state, err := s.inboxState(ctx, rowformat.DeadHookConsumer(former), rowformat.SplitMarker); err != nil || state == "" {
+		return err
+	}
+	return s.markSplit(ctx, consumer)
+}
+
+func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
+	var state string
+	if err := peekRow(ctx, p.dedup.db, "exists", []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}, &state); err != nil {
+		return false, fmt.Errorf("inboxstore: check for split messages: %w", err)
+	}
+	return state != "", nil
+}
+
+func (p sqlParts) KeepRemainder(ctx context.Context, postponed inbox.Postponed, details delivery.Details, wait time.Duration) error {
+	r := newRecord(postponed, callOptions{Details: details})
+	r.fail(postponed.Error, 0)
+	return p.transitions.keepRemainder(ctx, r, wait)
+}

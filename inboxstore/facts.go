@@ -1,0 +1,225 @@
+package inboxstore
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+// sqlFacts reads all rows about a message, across the inbox's tables. It changes and locks nothing.
+type sqlFacts struct {
+	db    *sqlrun.Runner
+	marks *optional.Feature // inbox_cancel.sql
+
+	findCopies, reusedQueues string
+	noCopies                 error // set if the dialect cannot support readCopies
+}
+
+func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
+	s := &sqlFacts{
+		db: db, marks: optional.New(db.Work(), "inbox_cancel.sql"), findCopies: db.Choose("find_copies"),
+		noCopies: unsupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
+	}
+	if db.Has("find_reused") {
+		s.reusedQueues = db.Choose("reused_queues")
+	}
+	return s
+}
+
+// fact is one row that Find has read about a message: an inbox row, a stored message or a failure
+// count.
+type fact struct {
+	table string // "taken", "stored" or "failed"
+	queue string // the consumer, or one of its queues
+	state string
+	inbox.Finding
+	copied       bool // the row is the saved original of an edited message
+	at, finished time.Time
+	canceledAt   time.Time        // zero unless the row is marked as canceled
+	origin       rowformat.Origin // Store sets it only for a row that it has locked
+}
+
+// facts holds all rows about one message. The rows of a consumer can be in any order.
+type facts []fact
+
+func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err error) {
+	err = s.db.Each(ctx, "find_message", []any{messageID}, func(scan sqlrun.Scan) error {
+		f := fact{Finding: inbox.Finding{MessageID: messageID}}
+		var at, finished, until, now storage.Time
+		err := scan(&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,
+			&at, &finished, &until, &now)
+		f.at, f.finished, f.Until, f.Now = at.UTC(), finished.UTC(), until.UTC(), now.UTC()
+		rows = append(rows, f)
+		return err
+	})
+	rows.parse()
+	return rows, err
+}
+
+// parse sets the consumer of each row, and recognizes the originals of edited messages.
+func (rows facts) parse() {
+	for i := range rows {
+		f := &rows[i]
+		f.Consumer = rowformat.Consumer(f.queue)
+		if f.table == "stored" && f.state == "processed" {
+			f.Consumer, f.By, f.LastError, f.copied = rowformat.ParseOriginal(f.Consumer, f.LastError)
+		}
+	}
+}
+
+// marked returns the findings with the marks of their messages applied. The inbox row of a canceled
+// message says that it is processed, so the finding comes from the stored row instead.
+func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
+	for i, finding := range found {
+		j := slices.IndexFunc(rows, func(f fact) bool { return f.queue == finding.Consumer && f.state == "processed" })
+		if finding.State != inbox.StateHandled || j < 0 {
+			continue
+		}
+		row := rows[j]
+		found[i].Erased = row.Erased
+		// A later inbox row means that the first one was purged, and a redelivery was then processed.
+		if !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt)) {
+			found[i] = row.Finding
+			found[i].State, found[i].At = inbox.StateCanceled, row.canceledAt
+			if row.isStripped() { // there is no message to read
+				found[i].Seq = 0
+			}
+		}
+	}
+	return found
+}
+
+// findings combines the rows into findings for one consumer, or for all consumers if consumer is
+// empty.
+func (rows facts) findings(consumer string) (found []inbox.Finding) {
+	handled, running, reported := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	accepted := map[string]bool{}
+	for _, f := range rows {
+		handled[f.Consumer] = handled[f.Consumer] || f.table == "taken" && f.state == stateProcessed
+		accepted[f.Consumer] = accepted[f.Consumer] || f.table == "taken" && f.state == stateAccepted
+		running[f.Consumer] = running[f.Consumer] || f.state == stateLeased || f.state == "leased"
+	}
+	for _, table := range []string{"taken", "stored", "failed"} {
+		for _, f := range rows {
+			if f.table != table || consumer != "" && f.Consumer != consumer || accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue) {
+				continue
+			}
+			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
+				continue
+			}
+			if f.State = f.meaning(handled[f.Consumer], running[f.Consumer], reported[f.Consumer]); f.State != "" {
+				reported[f.Consumer] = reported[f.Consumer] || f.state != "processed"
+				f.At = f.at
+				if f.state == "dead" || f.state == "processed" && !f.copied {
+					f.At = f.finished
+				}
+				found = append(found, f.Finding)
+			}
+		}
+	}
+	return rows.marked(found)
+}
+
+// meaning returns the state that Find reports for the row f, or "" if another row describes the
+// message better. For example, once the inbox row shows the message as processed, its failure count
+// is omitted.
+//
+// The arguments describe the message for f's consumer:
+//   - handled: it is processed.
+//   - running: one of its rows has a lease.
+//   - reported: Find has already reported a state for it from another row.
+func (f fact) meaning(handled, running, reported bool) inbox.State {
+	switch {
+	case f.copied:
+		return inbox.StateEdited
+	case f.table == "taken" && f.state == stateProcessed:
+		return inbox.StateHandled
+	case f.table == "taken" && f.state == stateLeased:
+		return inbox.StateRunning
+	case f.table == "taken", handled:
+		return ""
+	case f.table == "failed" && !reported:
+		return inbox.StateFailing
+	case f.table == "failed":
+		return ""
+	case f.state == "processed": // the inbox row has been deleted
+		return inbox.StateHandled
+	case f.state == "dead" && running, f.state == "leased" && reported:
+		// Another row already shows the message as running. With middleware.Leased, both the inbox
+		// row and the stored row can have a lease, and Find reports only one of them.
+		return ""
+	case f.state == "dead":
+		return inbox.StateDead
+	case f.state == "leased":
+		return inbox.StateRunning
+	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue) && f.LastError == "":
+		// The message has failed, or it is in the retry queue without an error because it waits for
+		// an earlier message with its ordering key. A replayed message matches neither case: it has
+		// an error but no attempts.
+		return inbox.StateWaiting
+	}
+	return inbox.StateAccepted
+}
+
+// readCopies reads a message's rows and their marks, without locks.
+func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id string) (*copies, error) {
+	if s.noCopies != nil {
+		return nil, s.noCopies
+	}
+	rows, err := s.read(ctx, id)
+	if err == nil {
+		err = rows.readMarks(ctx, tx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	renames, err := s.readRenames(ctx)
+	return rows.copiesOf(consumer, id, renames), err
+}
+
+func (s *sqlFacts) readRenames(ctx context.Context) (renameTimes, error) {
+	markers, err := s.read(ctx, rowformat.RenameMarker)
+	renames := renameTimes{}
+	for _, marker := range markers {
+		renames[marker.Consumer] = marker.at
+	}
+	return renames, err
+}
+
+// A canceled or erased row has the state 'processed'. Its mark, a row in inbox_stored_marks,
+// distinguishes it from a message that a handler has processed.
+const recordProcessed = "processed"
+
+// readMarks sets canceledAt and Erased in the marked rows.
+func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
+	seqs, bySeq := []int64{}, map[int64]*fact{}
+	for i, f := range rows {
+		if f.state == recordProcessed {
+			seqs, bySeq[f.Seq] = append(seqs, f.Seq), &rows[i]
+		}
+	}
+	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
+		var seq, erased int64
+		var canceled storage.Time
+		if err := scan(&seq, &canceled, &erased); err != nil {
+			return err
+		}
+		f := bySeq[seq]
+		f.canceledAt, f.Erased = canceled.UTC(), erased == 1 && f.LastError == ""
+		return nil
+	})
+}
+
+// readMarksIfAvailable is like readMarks, but does nothing if the store cannot read marks.
+func (s *sqlFacts) readMarksIfAvailable(ctx context.Context, rows facts) error {
+	if !slices.ContainsFunc(rows, func(f fact) bool { return f.state == recordProcessed }) {
+		return nil
+	}
+	return optional.IgnoreUnsupported(s.marks.Do(ctx, rows.readMarks))
+}

@@ -1,0 +1,308 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// memoryDedup holds the inbox rows of a Memory, with their locks and leases.
+type memoryDedup struct {
+	mu      *sync.Mutex
+	work    *uow.UnitOfWork
+	records *memoryRecords
+	changes *memoryChanges
+	// applyChanges applies the changes that waited for a row's transaction. The caller holds the lock.
+	applyChanges func()
+
+	lockWait time.Duration
+	rows     map[identity]*memoryRow
+}
+
+// origin identifies the inbox rows, which no other store shares.
+func (d *memoryDedup) origin() any { return d }
+
+// identity is a message ID or an idempotency key, scoped to a consumer.
+type identity struct{ consumer, kind, tenant, value string }
+
+func messageIdentity(consumer, id string) identity { return identity{consumer, "id", "", id} }
+
+func identities(key inbox.Key) []identity {
+	ids := []identity{messageIdentity(key.Consumer, key.MessageID)}
+	if key.IdempotencyKey != "" {
+		ids = append(ids, identity{key.Consumer, "key", key.Tenant, key.IdempotencyKey})
+	}
+	return ids
+}
+
+type memoryRow struct {
+	key      inbox.Key
+	ids      []identity // the row's keys in memoryDedup.rows
+	at       time.Time
+	owner    uow.Conn        // the open transaction that locks the row, or nil
+	ended    chan struct{}   // closed when that transaction ends
+	accepted *memoryAccepted // set for an accepted message
+	lease    *memoryLease    // set while the message is handled outside a transaction
+}
+
+// unhandled reports whether the row belongs to an accepted message that is not processed yet.
+func (r *memoryRow) unhandled() bool { return r.accepted != nil && !r.accepted.handled }
+
+// taken reports whether the row is committed and its message is processed or accepted. The row may
+// be nil.
+func (r *memoryRow) taken() bool { return r != nil && r.owner == nil && r.lease == nil }
+
+// processed reports whether the row is committed and its message is processed.
+func (r *memoryRow) processed() bool { return r.owner == nil && r.lease == nil && !r.unhandled() }
+
+// rowOf returns the row with the key's message ID or idempotency key, or nil. The caller holds the
+// lock.
+func (d *memoryDedup) rowOf(key inbox.Key) *memoryRow {
+	for _, id := range identities(key) {
+		if row := d.rows[id]; row != nil {
+			return row
+		}
+	}
+	return nil
+}
+
+// remove deletes a row. The caller holds the lock.
+func (d *memoryDedup) remove(row *memoryRow) {
+	for _, id := range row.ids {
+		if d.rows[id] == row {
+			delete(d.rows, id)
+		}
+	}
+}
+
+// TryBegin behaves like [Store.TryBegin].
+func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	if err := m.Validate(); err != nil {
+		return inbox.InFlight, errors.Join(key.Validate(), err)
+	}
+	return m.queue.tryBegin(ctx, key)
+}
+
+// tryBegin fences a message that this queue delivers, and deduplicates any other message.
+func (q *memoryQueue) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	if err := key.Validate(); err != nil {
+		return inbox.InFlight, err
+	}
+	conn, err := q.work.Conn(ctx)
+	if err != nil {
+		return inbox.InFlight, err
+	}
+	if c := claimOf(q.dedup.origin(), key); c != nil {
+		return q.fence(ctx, key, c)
+	}
+	return q.dedup.begin(ctx, conn, key)
+}
+
+func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (inbox.Outcome, error) {
+	row, outcome, err := d.take(ctx, conn, key)
+	if errors.Is(err, errLockWait) {
+		return outcome, nil
+	}
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	if outcome == inbox.Fresh && d.discardStale(ctx, row, opts) {
+		return inbox.InFlight, nil
+	}
+	if err == nil && outcome == inbox.Duplicate {
+		inbox.TellFirst(ctx, key, d.first(row))
+	}
+	return outcome, err
+}
+
+// first describes the original message that row records, for reporting to a duplicate delivery.
+func (d *memoryDedup) first(row *memoryRow) inbox.First {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return inbox.First{MessageID: row.key.MessageID, Accepted: row.unhandled()}
+}
+
+// errLockWait is the equivalent of a database's lock timeout error.
+var errLockWait = errors.New("inboxstore: timed out waiting for another transaction that holds the same message")
+
+// take inserts the inbox row for key, or returns the existing row that conflicts with it. If
+// another transaction locks that row, take waits up to lockWait for it to end.
+func (d *memoryDedup) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
+	timeout := time.NewTimer(d.lockWait)
+	defer timeout.Stop()
+	for {
+		row, outcome, ended, err := d.deduplicate(ctx, conn, key)
+		if err != nil || ended == nil {
+			return row, outcome, err
+		}
+		select {
+		case <-ended:
+		case <-timeout.C:
+			return nil, inbox.InFlight, errLockWait
+		case <-ctx.Done():
+			return nil, inbox.InFlight, ctx.Err()
+		}
+	}
+}
+
+// deduplicate inserts the inbox row for key, or returns the existing row that conflicts with it. A match
+// by message ID takes precedence over a match by idempotency key. If the outcome depends on another
+// open transaction, ended is a channel that is closed when that transaction ends.
+func (d *memoryDedup) deduplicate(ctx context.Context, conn uow.Conn, key inbox.Key) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	ids := identities(key)
+	for _, c := range d.changes.pending {
+		if c.then != nil && c.conn != conn && c.identity() == ids[0] { // an uncommitted erasure locks the message
+			return nil, inbox.InFlight, c.ended, nil
+		}
+	}
+	var deciding *memoryRow // the row that determines the outcome
+	for _, id := range ids {
+		there, taken := d.rows[id]
+		if !taken {
+			continue
+		}
+		if _, expired := there.leased(); expired && there.owner == nil {
+			d.remove(there)
+			continue
+		}
+		if row == nil {
+			row, deciding = there, there
+		} else if row.lease != nil && (there.owner == nil || there.owner == conn) {
+			// The message ID matched a row whose handler is still running under a lease and may
+			// fail. The row with the same idempotency key decides the outcome instead.
+			deciding = there
+		}
+	}
+	switch {
+	case row == nil:
+	case deciding.owner != nil && deciding.owner != conn:
+		return row, inbox.InFlight, deciding.ended, nil
+	case deciding.owner == nil && deciding.lease != nil:
+		return row, inbox.InFlight, nil, nil
+	default:
+		return row, inbox.Duplicate, nil, nil
+	}
+	row = &memoryRow{key: key, ids: ids, at: time.Now(), owner: conn, ended: make(chan struct{})}
+	err = d.work.AfterEnd(ctx, func(committed bool) { d.end(row, committed) })
+	if err != nil {
+		return nil, inbox.InFlight, nil, errors.Join(errors.New("inboxstore: the memory store needs a transaction that the unit of work started, not a joined transaction"), err)
+	}
+	for _, id := range ids {
+		d.rows[id] = row
+	}
+	return row, inbox.Fresh, nil, nil
+}
+
+func (d *memoryDedup) end(row *memoryRow, committed bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	row.owner = nil
+	if !committed {
+		d.remove(row)
+	}
+	close(row.ended)
+	d.applyChanges()
+}
+
+func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
+	held, id := retryClaim(ctx, d.origin(), row.key, opts), row.ids[0]
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if held == nil || d.records.retryingOrDead(id) != nil || held.isAcked() {
+		return false
+	}
+	d.remove(row)
+	return true
+}
+
+// Complete does nothing, like [Store.Complete].
+func (m *Memory) Complete(context.Context, inbox.Key) error { return nil }
+
+// Abandon behaves like [Store.Abandon].
+func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
+	if err := m.requireInit(); err != nil {
+		return false, err
+	}
+	return m.dedup.isUnprocessed(key), nil
+}
+
+func (d *memoryDedup) isUnprocessed(key inbox.Key) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	row, found := d.rows[identities(key)[0]]
+	return !found || row.unhandled() || row.lease != nil
+}
+
+// TryBeginBatch is like [Store.TryBeginBatch], but does not wait for other deliveries. A message
+// that another transaction is handling is reported as [inbox.InFlight].
+func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
+	return fenceOrBegin(ctx, m.shared.origin, keys, m.queue.fenceBatch, func(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+		return m.dedup.beginBatch(ctx, keys, opts)
+	})
+}
+
+func (d *memoryDedup) beginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
+	b, err := newKeyBatch(keys)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := d.work.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range b.rows {
+		there, outcome, _, err := d.deduplicate(ctx, conn, keys[row.slot])
+		if err != nil {
+			return nil, err
+		}
+		if outcome == inbox.Fresh && d.discardStale(ctx, there, opts) {
+			outcome = inbox.InFlight
+		}
+		if b.results[row.slot] = outcome; outcome == inbox.Duplicate {
+			b.firsts[row.slot] = d.first(there)
+		}
+	}
+	return b.outcomes(ctx), nil
+}
+
+// Seen behaves like [Store.Seen].
+func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+	if err := errors.Join(key.Validate(), m.requireInit()); err != nil || key.Claim != nil {
+		return false, err
+	}
+	return m.dedup.seen(ctx, key), nil
+}
+
+func (d *memoryDedup) seen(ctx context.Context, key inbox.Key) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, id := range identities(key) {
+		if row := d.rows[id]; row.taken() {
+			inbox.TellFirst(ctx, key, inbox.First{MessageID: row.key.MessageID, Accepted: row.unhandled()})
+			return true
+		}
+	}
+	return false
+}
+
+// NameConsumer copies a pause like [Store.NameConsumer]. It always returns false, because Memory does
+// not track the rows of former names, which do not outlive the process.
+func (m *Memory) NameConsumer(_ context.Context, consumer, former string) (bool, error) {
+	if m != nil {
+		m.operator.pauses.Rename(former, consumer)
+	}
+	return false, nil
+}
+
+// SeenFormerly always returns false, because Memory does not track the rows of former names. See
+// [Store.SeenFormerly].
+func (m *Memory) SeenFormerly(context.Context, inbox.Key, string) (bool, error) { return false, nil }

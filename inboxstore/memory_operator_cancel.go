@@ -1,0 +1,282 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// memoryChange is a call of Cancel or Reschedule. It locks its message, and takes effect when its
+// transaction commits.
+type memoryChange struct {
+	changeRequest
+	conn      uow.Conn
+	committed bool
+	ended     chan struct{}
+	then      func() // runs under the lock after the change has taken effect; may be nil
+}
+
+func (r changeRequest) identity() identity { return messageIdentity(r.consumer, r.id) }
+
+// memoryChanges holds the calls of Cancel and Reschedule that have not taken effect yet, in order.
+// Only memoryOperator modifies it. Other components read it to find locked messages.
+type memoryChanges struct{ pending []*memoryChange }
+
+// isChanging reports whether an open transaction changes a message of the consumer. The caller
+// holds the lock.
+func (cs *memoryChanges) isChanging(consumer string) bool {
+	return slices.ContainsFunc(cs.pending, func(c *memoryChange) bool { return c.consumer == consumer })
+}
+
+// Cancel is like [Store.Cancel]. The consumer's stored messages are not claimed until the
+// transaction of ctx ends.
+func (m *Memory) Cancel(ctx context.Context, consumer, messageID string) (inbox.ChangeResult, error) {
+	r := changeRequest{consumer: consumer, id: messageID, cancel: true}
+	if err := m.Validate(); err != nil {
+		return inbox.ChangeResult{}, errors.Join(r.validate(), err)
+	}
+	return m.operator.change(ctx, r)
+}
+
+func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result inbox.ChangeResult, err error) {
+	if err := r.validate(); err != nil {
+		return result, err
+	}
+	err = o.work.Do(ctx, func(ctx context.Context) error {
+		change, err := o.lockChange(ctx, r)
+		if err != nil {
+			return err
+		}
+		state, err := o.stateFor(ctx, change)
+		if err == nil && !isChangeable(state) {
+			return tooLateError(state)
+		}
+		if result = r.changed(state); err != nil || !r.cancel {
+			return err
+		}
+		return o.reserveRetry(ctx, change)
+	})
+	if late := tooLateError(""); errors.As(err, &late) {
+		return r.unchanged(inbox.State(late)), nil
+	}
+	if err != nil {
+		return inbox.ChangeResult{}, r.wrap(err)
+	}
+	return result, nil
+}
+
+// Reschedule is like [Store.Reschedule]. The consumer's stored messages are not claimed until the
+// transaction of ctx ends.
+func (m *Memory) Reschedule(ctx context.Context, consumer, messageID string, due time.Time) (inbox.ChangeResult, error) {
+	r := changeRequest{consumer: consumer, id: messageID, due: due}
+	if err := m.Validate(); err != nil {
+		return inbox.ChangeResult{}, errors.Join(r.validate(), err)
+	}
+	return m.operator.reschedule(ctx, r)
+}
+
+// reschedule changes the due time of a message and of its copies.
+func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
+	result, err := o.change(ctx, r)
+	if err != nil || !result.InTime {
+		return result, err
+	}
+	o.mu.Lock()
+	ids := o.records.copiesOfID(r.consumer, r.id)
+	o.mu.Unlock()
+	for _, id := range ids {
+		if err == nil {
+			_, err = o.change(ctx, changeRequest{consumer: r.consumer, id: id.value, due: r.due})
+		}
+	}
+	return result, err
+}
+
+// lockChange adds a pending change, after waiting for other transactions that change the same
+// message.
+func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memoryChange, error) {
+	conn, err := o.work.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	change := &memoryChange{changeRequest: r, conn: conn, ended: make(chan struct{})}
+	if err := o.work.AfterEnd(ctx, func(committed bool) { o.endChange(change, committed) }); err != nil {
+		return nil, fmt.Errorf("the memory store needs a transaction that the unit of work started, not a joined transaction: %w", err)
+	}
+	bound := time.NewTimer(o.dedup.lockWait)
+	defer bound.Stop()
+	for {
+		o.mu.Lock()
+		i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == r.identity() && c.conn != conn })
+		if i < 0 {
+			o.changes.pending = append(o.changes.pending, change)
+			o.mu.Unlock()
+			return change, nil
+		}
+		ended := o.changes.pending[i].ended
+		o.mu.Unlock()
+		select {
+		case <-ended:
+		case <-bound.C:
+			return nil, errLockWait
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// stateFor returns the state of a locked message, as the change's transaction sees it.
+func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (inbox.State, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	id := change.identity()
+	if slices.ContainsFunc(o.changes.pending, func(c *memoryChange) bool { return c != change && c.identity() == id && c.cancel }) {
+		return inbox.StateCanceled, nil
+	}
+	rows, err := o.lockedFacts(ctx, change.id)
+	claimed := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
+	state, row := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(claimed), o.dedup.rows[id]
+	switch {
+	case row == nil:
+	case row.owner == change.conn && row.unhandled():
+		state = inbox.StateAccepted
+	case row.owner == change.conn, row.accepted != nil && row.accepted.fencedBy == change.conn:
+		state = inbox.StateHandled
+	}
+	return state, err
+}
+
+// reserveRetry inserts the inbox rows of a message in the retry queue, as Store.cancelPending does.
+func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange) error {
+	row, err := o.retryRow(change)
+	if row == nil {
+		return err
+	}
+	c := &copies{consumer: change.consumer, id: change.id}
+	return c.reserve(row, func(key inbox.Key) error { return o.reserveKey(ctx, change, key) })
+}
+
+// reserveKey is like [Store.reserveKey].
+func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, key inbox.Key) error {
+	row, outcome, err := o.dedup.take(ctx, change.conn, key)
+	switch {
+	case errors.Is(err, errLockWait), err == nil && outcome == inbox.InFlight:
+		return tooLateError(inbox.StateRunning)
+	case err != nil, outcome != inbox.Duplicate:
+		return err
+	}
+	switch first := o.dedup.first(row); {
+	case first.MessageID != change.id:
+		cancel := changeRequest{consumer: key.Consumer, id: first.MessageID, cancel: true}
+		if err := requireInTime(o.change(ctx, cancel)); err != nil || first.MessageID == key.MessageID {
+			return err
+		}
+		key.IdempotencyKey = ""
+		return o.reserveKey(ctx, change, key)
+	case first.Accepted:
+		return tooLateError(inbox.StateAccepted)
+	}
+	return tooLateError(inbox.StateHandled)
+}
+
+// retryRow returns the row whose keys reserveRetry inserts, or nil for an accepted message.
+func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	id := change.identity()
+	switch retry, row := o.records.retrying[id], o.dedup.rows[id]; {
+	case row != nil && row.unhandled() && (row.owner == nil || row.owner == change.conn):
+		return nil, nil
+	case retry != nil:
+		f := retry.fact(retry.queue, recordPending)
+		return &f, nil
+	case o.records.dead[id] != nil: // a delivery from the broker has ended since the state was read
+		return nil, tooLateError(inbox.StateDead)
+	}
+	return nil, tooLateError(inbox.StateHandled)
+}
+
+func (o *memoryOperator) endChange(change *memoryChange, committed bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if change.committed = committed; !committed {
+		o.unlockChange(change)
+	}
+	o.applyChanges()
+}
+
+// unlockChange removes a pending change and wakes the consumer. The caller holds the lock.
+func (o *memoryOperator) unlockChange(change *memoryChange) {
+	o.changes.pending = slices.DeleteFunc(o.changes.pending, func(c *memoryChange) bool { return c == change })
+	close(change.ended)
+	o.queue.wakeLocked(change.consumer)
+}
+
+// applyChanges applies the committed changes of each message in call order. A transaction's
+// callbacks run in reverse order, so a change may have to wait for the callback of an earlier
+// change or of Accept. The caller holds the lock.
+func (o *memoryOperator) applyChanges() {
+	if len(o.changes.pending) == 0 {
+		return
+	}
+	waiting := map[identity]bool{}
+	for _, c := range slices.Clone(o.changes.pending) {
+		id := c.identity()
+		if row := o.dedup.rows[id]; waiting[id] || !c.committed || row != nil && row.owner == c.conn {
+			waiting[id] = true
+			continue
+		}
+		if c.cancel {
+			o.markCanceled(id)
+		} else {
+			o.setDue(id, slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare))
+		}
+		if o.unlockChange(c); c.then != nil {
+			defer c.then() // the transaction's later changes still lock the message
+		}
+	}
+}
+
+// markCanceled cancels a message that has an inbox row. The caller holds the lock.
+func (o *memoryOperator) markCanceled(id identity) {
+	row := o.dedup.rows[id]
+	switch retry, dead := o.records.retrying[id], o.records.dead[id]; {
+	case row.accepted != nil:
+		o.queue.byConsumer[id.consumer].Take(func(r outboxstore.Row) bool { return r.Seq == row.accepted.seq })
+	case retry != nil:
+		row.accepted = &memoryAccepted{envelope: retry.envelope(), seq: retry.seq}
+	case dead != nil:
+		row.accepted = &memoryAccepted{envelope: dead.row().Envelope, seq: dead.seq}
+	default: // only the broker has the message
+		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: o.records.nextSeq()}
+	}
+	row.accepted.handled, row.accepted.canceled, row.lease, row.at = true, true, nil, time.Now()
+	o.records.drop(id)
+}
+
+// setDue ends a message's leases and sets its due time, in both queues. The caller holds the lock.
+func (o *memoryOperator) setDue(id identity, due time.Time) {
+	if retry := o.records.retrying[id]; retry != nil {
+		if retry.due, retry.receipt = due, ""; due.After(time.Now()) {
+			o.records.leaveBacklog(id)
+		}
+	}
+	row := o.dedup.rows[id]
+	if row == nil || !row.unhandled() {
+		return
+	}
+	unused := storage.WithOptions(context.Background(), storage.Options{Unclaim: true})
+	_, _ = o.queue.byConsumer[id.consumer].Release(unused, []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
+	// The queue's copy has the metadata that Append added, such as the trace context.
+	if queued, err := o.queue.byConsumer[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {
+		queued.Envelope.DueAt, row.accepted.envelope.DueAt = due, due
+		o.queue.byConsumer[id.consumer].Replace(queued.Envelope)
+	}
+}

@@ -1,0 +1,173 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+)
+
+func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
+	return (f.Consumer == "" || f.Consumer == consumer) && (f.Topic == "" || f.Topic == topic) &&
+		strings.Contains(text, f.Error) && (f.Group == "" || fingerprint.Matches(f.Group, text)) && time.Since(at) >= f.Age
+}
+
+// ListDead behaves like [Store.ListDead].
+func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, error) {
+	if err := errors.Join(filter.prepare(), m.requireInit()); err != nil {
+		return nil, err
+	}
+	return m.operator.listDead(filter), nil
+}
+
+func (o *memoryOperator) listDead(filter DeadFilter) (rows []DeadRow) {
+	for _, d := range o.deadRows(func(d *memoryDead) bool {
+		return d.seq > filter.After && filter.fits(d.key.Consumer, d.details.Topic, d.lastError.String, d.diedAt)
+	}) {
+		row := d.row()
+		row.Envelope.Message.Payload = nil
+		rows = append(rows, row)
+	}
+	return rows[:min(len(rows), filter.Limit)]
+}
+
+// ReadDead behaves like [Store.ReadDead].
+func (m *Memory) ReadDead(_ context.Context, seq int64) (DeadRow, error) {
+	if err := m.requireInit(); err != nil {
+		return DeadRow{}, err
+	}
+	return m.operator.readDead(seq)
+}
+
+func (o *memoryOperator) readDead(seq int64) (DeadRow, error) {
+	for _, row := range o.deadRows(func(d *memoryDead) bool { return d.seq == seq }) {
+		return row.row(), nil
+	}
+	return DeadRow{}, ErrNoRow
+}
+
+// deadRows returns copies of the dead messages for which fit returns true, ordered by row number.
+// It omits a message that has a committed inbox row, because it has since been redelivered or
+// accepted again.
+func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for id, d := range o.records.dead {
+		if row := o.dedup.rows[id]; row != nil && row.owner == nil || !fit(d) {
+			continue
+		}
+		row := *d
+		row.message = copyMessage(d.message)
+		rows = append(rows, row)
+	}
+	slices.SortFunc(rows, func(x, y memoryDead) int { return cmp.Compare(x.seq, y.seq) })
+	return rows
+}
+
+// ReplayDead is like [Store.ReplayDead]. If the application stored the dead message by calling
+// [Memory.Bury] directly, the replay converts binary metadata to valid text.
+func (m *Memory) ReplayDead(ctx context.Context, seqs ...int64) (Changed, error) {
+	if err := m.requireInit(); err != nil {
+		return Changed{}, err
+	}
+	return m.operator.operateDead(seqs, func(d memoryDead) (bool, error) { return m.retries.replay(ctx, d) })
+}
+
+// ReplayAllDead behaves like [Store.ReplayAllDead].
+func (m *Memory) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
+	return replayPage(ctx, filter, m.ListDead, m.ReplayDead)
+}
+
+// DiscardDead behaves like [Store.DiscardDead].
+func (m *Memory) DiscardDead(_ context.Context, seqs ...int64) (Changed, error) {
+	if err := m.requireInit(); err != nil {
+		return Changed{}, err
+	}
+	return m.operator.operateDead(seqs, func(memoryDead) (bool, error) { return true, nil })
+}
+
+// DiscardAllDead behaves like [Store.DiscardAllDead].
+func (m *Memory) DiscardAllDead(ctx context.Context, filter DeadFilter) (Changed, error) {
+	return onPage(ctx, filter, m.ListDead, deadNumber, m.DiscardDead)
+}
+
+// operateDead calls operation for each dead message in seqs, and removes the dead row if operation
+// returns true.
+func (o *memoryOperator) operateDead(seqs []int64, operation func(memoryDead) (bool, error)) (Changed, error) {
+	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
+	total := Changed{Asked: len(seqs)}
+	var errs []error
+	for _, row := range o.deadRows(func(d *memoryDead) bool { return slices.Contains(seqs, d.seq) }) {
+		changed, err := operation(row)
+		errs = append(errs, err)
+		if changed {
+			total.Changed++
+			id := identities(row.key)[0]
+			o.mu.Lock()
+			// Delete only the entry that was read above. If the row number differs, the message has
+			// meanwhile been marked as dead again, and that new entry must stay.
+			if d := o.records.dead[id]; d != nil && d.seq == row.seq {
+				delete(o.records.dead, id)
+			}
+			o.mu.Unlock()
+			o.queue.listeners.wake(row.key.Consumer)
+		}
+	}
+	return total, errors.Join(errs...)
+}
+
+// memoryOriginal is the saved original of an edited message.
+type memoryOriginal struct {
+	EditedRow
+	erased bool
+}
+
+// EditDead is like [Store.EditDead], but the saved original is never purged.
+func (m *Memory) EditDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
+	if err := errors.Join(validateEdit(ctx, m.ReadDead, seq, change), m.requireInit()); err != nil {
+		return Changed{}, err
+	}
+	return m.operator.editDead(ctx, seq, change)
+}
+
+func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
+	var before DeadRow
+	changed, err := o.operateDead([]int64{seq}, func(d memoryDead) (bool, error) {
+		before = d.row()
+		d.edit(change)
+		return o.retries.replay(ctx, d)
+	})
+	if changed.Changed == 0 {
+		return changed, err
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	before.Seq, before.DiedAt = o.records.nextSeq(), time.Now()
+	o.edited = append(o.edited, memoryOriginal{EditedRow: EditedRow{before, change.By}})
+	return changed, err
+}
+
+// ReadEdited behaves like [Store.ReadEdited].
+func (m *Memory) ReadEdited(_ context.Context, seq int64) (EditedRow, error) {
+	if err := m.requireInit(); err != nil {
+		return EditedRow{}, err
+	}
+	return m.operator.readEdited(seq)
+}
+
+func (o *memoryOperator) readEdited(seq int64) (EditedRow, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, row := range o.edited {
+		if row.Seq == seq {
+			row.Envelope = copyOf(row.Envelope)
+			return row.EditedRow, nil
+		}
+	}
+	return EditedRow{}, ErrNoRow
+}

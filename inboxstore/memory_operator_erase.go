@@ -1,0 +1,279 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// Erase is like [Store.Erase]. Memory records no attempt history, so an erasure by tenant does not
+// find a message that is retrying only through its broker.
+func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	if err := errors.Join(e.Validate(), m.requireInit()); err != nil {
+		return inbox.EraseResult{}, err
+	}
+	return m.operator.erase(ctx, e)
+}
+
+func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	const poll = 10 * time.Millisecond
+	var progress eraseProgress
+	caller, others := callerOf(ctx, o.work, e), o.erasable(e)
+	for _, own := range caller.own {
+		id := messageIdentity(own.consumer, own.id)
+		delete(others, id)
+		counts, err := o.eraseOwn(ctx, caller, e, id)
+		if progress.add(counts); err != nil {
+			return progress.result(err)
+		}
+	}
+	progress.total.Unattributed = o.unattributed(ctx, e, others)
+	for began := time.Now(); ; timeutil.Sleep(ctx, poll) {
+		if err := o.eraseUnlocked(ctx, e, others, &progress); err != nil || len(others) == 0 {
+			return progress.result(err)
+		}
+		waited := time.Since(began)
+		for id := range others {
+			if waited > o.dedup.lockWait/2 && caller.yieldsTo(holder{id.consumer, id.value}) {
+				return progress.result(errYield)
+			}
+		}
+		if waited > o.dedup.lockWait {
+			progress.locked = len(others)
+			return progress.result(nil)
+		}
+	}
+}
+
+// eraseUnlocked erases the messages that no transaction locks, and deletes them from ids. It holds the
+// lock throughout, because canceling a message unblocks the later messages of its ordering key.
+func (o *memoryOperator) eraseUnlocked(ctx context.Context, e inbox.Erasure, ids map[identity]bool, progress *eraseProgress) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for id := range ids {
+		switch counts, err := o.applyErasure(ctx, e, id); {
+		case err == nil:
+			progress.add(counts)
+			delete(ids, id)
+		case !errors.Is(err, errLockWait):
+			return err
+		}
+	}
+	return nil
+}
+
+// erasable returns the messages that have the erasure's consumer and message ID.
+func (o *memoryOperator) erasable(e inbox.Erasure) map[identity]bool {
+	found := o.selectMessages(e.Consumer, func(id string) bool { return coversID(e, id) })
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, id := range o.records.copiesOfID(e.Consumer, e.MessageID) {
+		found[id] = true
+	}
+	return found
+}
+
+// selectMessages returns the messages whose ID is selected. An empty consumer selects all consumers.
+func (o *memoryOperator) selectMessages(consumer string, selected func(id string) bool) map[identity]bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	found := map[identity]bool{}
+	add := func(owner, id string) {
+		if (consumer == "" || consumer == owner) && selected(id) {
+			found[messageIdentity(owner, id)] = true
+		}
+	}
+	for _, row := range o.dedup.rows {
+		add(row.key.Consumer, row.key.MessageID)
+	}
+	for id := range o.records.retrying {
+		add(id.consumer, id.value)
+	}
+	for id := range o.records.dead {
+		add(id.consumer, id.value)
+	}
+	for id := range o.records.failures {
+		add(id.consumer, id.value)
+	}
+	for _, row := range o.edited {
+		add(row.Consumer, row.Envelope.Message.UUID)
+	}
+	return found
+}
+
+// unattributed returns [inbox.EraseResult.Unattributed] for the given messages.
+func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids map[identity]bool) (n int) {
+	if e.MessageID != "" {
+		return 0
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for id := range ids {
+		r, row := o.records.retryingOrDead(id), o.dedup.rows[id]
+		if r == nil || r.key.Tenant != "" || !mayHaveTenant(r.origin) || row != nil && row.owner == nil {
+			continue
+		}
+		if _, plan, _ := o.planErasure(ctx, e, id); plan.isEmpty() { // Erase reports the error when it plans again
+			n++
+		}
+	}
+	return n
+}
+
+// eraseOwn arranges that a message of the calling handler is erased when it is finished.
+func (o *memoryOperator) eraseOwn(ctx context.Context, caller caller, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
+	o.mu.Lock()
+	_, plan, err := o.planErasure(ctx, e, id)
+	o.mu.Unlock()
+	if caller.Mode != delivery.InDeadHook {
+		plan = plan.afterSuccess()
+	}
+	afterCommit := func(ctx context.Context) error {
+		return o.work.AfterEnd(ctx, func(committed bool) {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			_, plan, err := o.planErasure(context.WithoutCancel(ctx), e, id)
+			if !committed || err != nil {
+				return
+			}
+			// Callbacks run in reverse order, so the inbox row is still locked, and the plan has not seen it.
+			if row := o.dedup.rows[id]; row != nil && row.owner != nil && row.accepted == nil {
+				plan.mark = e.Tenant == "" || e.Tenant == row.key.Tenant
+			}
+			o.eraseRows(id, plan)
+		})
+	}
+	switch {
+	case err != nil || e.DryRun:
+	case caller.Mode == delivery.InDeadHook: // Bury marks the message as dead after the commit
+		caller.Defer(func(ctx context.Context) error {
+			_, err := o.eraseMessage(context.WithoutCancel(ctx), e, id)
+			return err
+		})
+	case caller.Mode != delivery.InLease:
+		err = afterCommit(ctx)
+	case !caller.Defer(afterCommit): // the handler has returned in the meantime
+		return o.eraseMessage(ctx, e, id)
+	}
+	return plan.counts, err
+}
+
+// planErasure returns a message's rows and the plan for them. The caller holds the lock.
+func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*copies, erasePlan, error) {
+	rows, err := o.lockedFacts(ctx, id.value)
+	if err = errors.Join(err, ctx.Err()); err != nil {
+		return nil, erasePlan{}, err
+	}
+	c := rows.copiesOf(id.consumer, id.value, nil)
+	return c, planErasure(e, c, nil), nil
+}
+
+// eraseMessage erases one message. It returns errLockWait if a transaction locks the message.
+func (o *memoryOperator) eraseMessage(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.applyErasure(ctx, e, id)
+}
+
+// applyErasure implements eraseMessage. The caller holds the lock.
+func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
+	c, plan, err := o.planErasure(ctx, e, id)
+	if err != nil || e.DryRun || !plan.writes() {
+		return plan.counts, err
+	}
+	if i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == id }); i >= 0 {
+		return o.eraseAfter(ctx, o.changes.pending[i], e, plan)
+	}
+	row := o.dedup.rows[id]
+	if row != nil && (row.owner != nil || row.accepted != nil && row.accepted.fencedBy != nil) {
+		return inbox.EraseResult{}, errLockWait
+	}
+	if plan.cancel {
+		if row == nil {
+			row = o.recordErased(c, plan.tenant)
+		}
+		o.markCanceled(id)
+		row.accepted.erase()
+		o.queue.wakeLocked(id.consumer)
+	}
+	o.eraseRows(id, plan)
+	return plan.counts, nil
+}
+
+// eraseAfter erases a message when a change of the caller's transaction commits. It returns
+// errLockWait if another transaction locks the message. The caller holds the lock.
+func (o *memoryOperator) eraseAfter(ctx context.Context, change *memoryChange, e inbox.Erasure, plan erasePlan) (inbox.EraseResult, error) {
+	if conn, err := o.work.Conn(ctx); err != nil || conn != change.conn {
+		return inbox.EraseResult{}, errLockWait
+	}
+	if row := o.dedup.rows[change.identity()]; row != nil && row.owner != nil && row.owner != change.conn {
+		return inbox.EraseResult{}, errLockWait
+	}
+	change.then = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
+	if slices.ContainsFunc(o.changes.pending, func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }) {
+		plan = plan.afterSuccess()
+	}
+	return plan.counts, nil
+}
+
+// eraseRows removes the data of a message that is processed or canceled. The caller holds the lock.
+func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
+	if plan.failure {
+		delete(o.records.failures, id)
+	}
+	row := o.dedup.rows[id]
+	for _, f := range plan.rows {
+		switch {
+		case f.copied:
+			original := &o.edited[slices.IndexFunc(o.edited, func(row memoryOriginal) bool { return row.Seq == f.Seq })]
+			original.Envelope, original.LastError, original.erased = erasedEnvelope(original.Envelope), "", true
+		case f.state == recordDead:
+			delete(o.records.dead, id)
+		case f.queue != id.consumer:
+			delete(o.records.retrying, id)
+		case row != nil && row.accepted != nil:
+			row.accepted.erase()
+		}
+	}
+	if plan.mark {
+		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: o.records.nextSeq(), handled: true, erased: true, stripped: true}
+	}
+}
+
+// recordErased inserts the inbox rows of a message that has none, as Store.cancelErased does, and
+// returns the row with its ID. The caller holds the lock.
+func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
+	keys := []inbox.Key{{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}}
+	current := c.current()
+	if current != nil {
+		keys = c.keys(current)
+	}
+	for _, key := range keys {
+		if o.dedup.rowOf(key) != nil || current != nil && current.state == recordDead {
+			key.IdempotencyKey = ""
+		}
+		if o.dedup.rowOf(key) != nil {
+			continue
+		}
+		row := &memoryRow{key: key, ids: identities(key), at: time.Now()}
+		for _, id := range row.ids {
+			o.dedup.rows[id] = row
+		}
+	}
+	return o.dedup.rowOf(inbox.Key{Consumer: c.consumer, MessageID: c.id})
+}
+
+func (a *memoryAccepted) erase() { a.envelope, a.erased = erasedEnvelope(a.envelope), true }
+
+func erasedEnvelope(e outboxstore.Envelope) outboxstore.Envelope {
+	e.Message, e.ContentType, e.Source, e.OrderingKey = message.NewMessage(e.Message.UUID, []byte{}), "", "", ""
+	return e
+}

@@ -1,0 +1,206 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// Find is like [Store.Find], but ignores [inbox.Lookup.Latest].
+func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
+	if err := errors.Join(l.Validate(), m.requireInit()); err != nil {
+		return nil, err
+	}
+	if opts, _ := delivery.StoreOptionsIn[delivery.FindOptions](ctx); opts.FailureCountOnly {
+		return findFailureCount(ctx, &m.shared, l)
+	}
+	return m.operator.find(ctx, l)
+}
+
+func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbox.Finding, err error) {
+	var named []holder
+	if l.MessageID == "" {
+		named = o.holders(l)
+	} else {
+		named = slices.Insert(o.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, holder{l.Consumer, l.MessageID})
+	}
+	for _, message := range named {
+		rows, err := o.facts(ctx, message.id)
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, rows.findings(message.consumer)...)
+	}
+	paused, err := o.pauses.Pauses(ctx)
+	if err != nil {
+		return nil, err
+	}
+	msgstate.Explain(found, paused, o.ordering.isBlocked)
+	return found, nil
+}
+
+// holders returns, for each consumer, the message whose inbox row has the lookup's idempotency key.
+// If a consumer has no such row, it returns that consumer's dead and retrying messages with the
+// key.
+func (o *memoryOperator) holders(l inbox.Lookup) []holder {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	holding, former := map[holder]bool{}, map[holder]bool{}
+	add := func(to map[holder]bool, key inbox.Key) {
+		if key.IdempotencyKey == l.IdempotencyKey && key.Tenant == l.Tenant {
+			to[holder{key.Consumer, key.MessageID}] = true
+		}
+	}
+	for _, row := range o.dedup.rows {
+		if row.owner == nil {
+			add(holding, row.key)
+		}
+	}
+	for _, r := range o.records.retrying {
+		add(former, r.key)
+	}
+	for _, d := range o.records.dead {
+		add(former, d.key)
+	}
+	sorted := func(found map[holder]bool) []holder {
+		return slices.SortedFunc(maps.Keys(found), func(a, b holder) int {
+			return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id))
+		})
+	}
+	return choose(l, sorted(holding), sorted(former))
+}
+
+// facts returns everything that Memory knows about one message ID, in the form of the rows that
+// Store.Find reads from the database.
+func (o *memoryOperator) facts(ctx context.Context, messageID string) (facts, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lockedFacts(ctx, messageID)
+}
+
+// lockedFacts is like facts, for a caller that holds the lock.
+func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (rows facts, err error) {
+	now := time.Now()
+	for id, row := range o.dedup.rows {
+		if id.kind != "id" || id.value != messageID || row.owner != nil {
+			continue
+		}
+		f := fact{table: "taken", queue: id.consumer, state: stateProcessed, at: row.at}
+		f.Tenant, f.IdempotencyKey = row.key.Tenant, row.key.IdempotencyKey
+		switch {
+		case row.lease != nil:
+			f.state, f.Until = stateLeased, row.lease.until
+		case row.unhandled():
+			f.state = stateAccepted
+		}
+		if row.accepted != nil && (row.accepted.handled || row.accepted.fencedBy != nil) {
+			rows = append(rows, row.storedFact())
+		}
+		rows = append(rows, f)
+	}
+	for id, d := range o.records.dead {
+		if id.value == messageID {
+			f := d.fact(id.consumer, recordDead)
+			f.Topic, f.finished = d.details.Topic, d.diedAt
+			rows = append(rows, f)
+		}
+	}
+	for id, r := range o.records.retrying {
+		if id.value == messageID {
+			f := r.fact(r.queue, recordPending)
+			if f.at = r.due; r.receipt != "" {
+				f.state, f.Until = recordLeased, r.until
+			}
+			rows = append(rows, f)
+		}
+	}
+	for _, row := range o.edited {
+		if row.Envelope.Message.UUID == messageID {
+			f := fact{table: "stored", queue: row.Consumer + rowformat.OriginalSuffix(1), state: "processed", at: row.DiedAt}
+			f.Seq, f.Topic, f.Attempts, f.LastError = row.Seq, row.Envelope.Topic, row.Attempts, rowformat.EditorLine(row.By)+row.LastError
+			f.Tenant, f.IdempotencyKey, f.Erased = row.Envelope.Tenant, row.Envelope.IdempotencyKey, row.erased
+			rows = append(rows, f)
+		}
+	}
+	for id, failed := range o.records.failures {
+		if id.value == messageID {
+			f := fact{table: "failed", queue: id.consumer, at: failed.LastFailedAt}
+			f.Topic, f.Attempts, f.LastError = failed.Topic, failed.Attempts, failed.LastError
+			rows = append(rows, f)
+		}
+	}
+	for name, queue := range o.queue.byConsumer {
+		kept, err := queue.Find(ctx, inbox.Lookup{MessageID: messageID})
+		if err != nil {
+			return nil, err
+		}
+		for _, finding := range kept {
+			rows = append(rows, queueFact(name, finding))
+		}
+	}
+	for i := range rows {
+		rows[i].MessageID, rows[i].Now = messageID, now
+	}
+	slices.SortFunc(rows, func(a, b fact) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Seq, b.Seq)) })
+	rows.parse()
+	return rows, nil
+}
+
+// storedFact returns the inbox_stored row of an accepted message that its queue does not report,
+// because the message is finished or a handler's transaction has locked it.
+func (r *memoryRow) storedFact() fact {
+	a := r.accepted
+	f := fact{table: "stored", queue: r.key.Consumer, state: recordProcessed, at: a.envelope.DueAt, finished: r.at}
+	f.Seq, f.Topic, f.Tenant, f.IdempotencyKey, f.Erased = a.seq, a.envelope.Topic, a.envelope.Tenant, a.envelope.IdempotencyKey, a.erased
+	if a.stripped {
+		f.finished = time.Unix(0, 0)
+	}
+	switch {
+	case a.canceled:
+		f.canceledAt = r.at
+	case !a.handled:
+		f.state, f.Until = recordLeased, time.Now().Add(DefaultLockWait) // the lock does not expire
+	}
+	return f
+}
+
+// queueFact converts a search result from a consumer's in-memory queue of accepted messages to the
+// equivalent inbox_stored row.
+func queueFact(queue string, finding inbox.Finding) fact {
+	f := fact{table: "stored", queue: queue, Finding: finding, at: finding.At, finished: finding.At}
+	f.Blocked = false // isBlocked considers both queues
+	switch finding.State {
+	case inbox.StatePublishing:
+		f.state = string(outboxstore.Leased)
+	case inbox.StatePublished:
+		f.state = "processed"
+	default:
+		f.state = "accepted"
+	}
+	return f
+}
+
+func (r *record) fact(queue, state string) fact {
+	return fact{table: "stored", queue: queue, state: state, origin: r.origin, Finding: inbox.Finding{
+		Seq: r.seq, Topic: r.topic, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, Attempts: r.attempts, LastError: r.lastError.String,
+	}}
+}
+
+// reusedOf behaves like Store.reusedOf.
+func (o *memoryOperator) reusedOf(consumer, id string, limit int) []holder {
+	var found []holder
+	for row := range o.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {
+		found = append(found, holder{row.consumer, row.value})
+	}
+	return firstOfEach(found, limit)
+}

@@ -1,0 +1,47 @@
+package inboxstore
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Pause is like [Store.Pause].
+func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
+	if err := checkPause(m.Validate(), p.Name); err != nil {
+		return false, err
+	}
+	return m.operator.pauses.Pause(ctx, p)
+}
+
+// Resume is like [Store.Resume].
+func (m *Memory) Resume(ctx context.Context, consumer string) (changed bool, err error) {
+	if err := checkPause(m.Validate(), consumer); err != nil {
+		return false, err
+	}
+	return m.operator.resume(ctx, consumer)
+}
+
+// resume is like [Store.resume].
+func (o *memoryOperator) resume(ctx context.Context, consumer string) (changed bool, err error) {
+	list, err := o.pauses.Pauses(ctx)
+	if err != nil {
+		return false, err
+	}
+	if since, found := pausedSince(list, consumer); found {
+		extend := func() { o.retries.extendGrace(consumer, since) }
+		if uow.AfterCommit(ctx, extend) != nil {
+			extend()
+		}
+	}
+	return o.pauses.Resume(ctx, consumer)
+}
+
+// Pauses is like [Store.Pauses].
+func (m *Memory) Pauses(ctx context.Context) ([]inbox.Pause, error) {
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	return m.operator.pauses.Pauses(ctx)
+}

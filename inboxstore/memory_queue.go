@@ -1,0 +1,150 @@
+package inboxstore
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// memoryQueue stores and delivers the accepted messages of a Memory.
+type memoryQueue struct {
+	mu      *sync.Mutex
+	work    *uow.UnitOfWork
+	records *memoryRecords
+	changes *memoryChanges
+	dedup   *memoryDedup
+
+	byConsumer   map[string]*outboxstore.Memory
+	lastAccepted map[string]int64 // the highest row number in each consumer's queue
+	listeners    listeners
+}
+
+// memoryAccepted holds the content and state of a message that Accept stored. It is part of the
+// message's inbox row, so that Accept can return it when a duplicate arrives.
+type memoryAccepted struct {
+	envelope outboxstore.Envelope
+	seq      int64
+	handled  bool // processed or canceled
+	canceled bool
+	erased   bool
+	stripped bool              // the content is purged
+	fencedBy uow.Conn          // the open transaction of the message's handler, or nil
+	lease    outboxstore.Lease // the latest claim
+	started  string            // the token of the latest lease whose delivery has started
+}
+
+// of returns the queue of a consumer, and creates it if needed.
+func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.byConsumer[consumer] == nil {
+		opts := []outboxstore.Option{outboxstore.LockWait(q.dedup.lockWait)}
+		if consumer != "" { // checkStored limits accepted payloads; a replayed message may be larger
+			opts = append(opts, outboxstore.MaxPayload(256<<20))
+		}
+		q.byConsumer[consumer] = outboxstore.NewMemory(q.work, opts...)
+	}
+	return q.byConsumer[consumer]
+}
+
+// wakeLocked is like wakeConsumer, but creates no queue. The caller holds the lock.
+func (q *memoryQueue) wakeLocked(consumer string) {
+	q.byConsumer[consumer].WakeUp()
+	q.listeners.wakeRetries(consumer)
+}
+
+// acceptedHeads returns the row number of the first unprocessed accepted message for each ordering
+// key. The caller holds the lock.
+func (q *memoryQueue) acceptedHeads(consumer string) map[string]int64 {
+	heads := map[string]int64{}
+	for id, row := range q.dedup.rows {
+		if id.consumer != consumer || row.owner != nil || !row.unhandled() {
+			continue
+		}
+		key := row.accepted.envelope.OrderingKey
+		if head, found := heads[key]; key != "" && (!found || row.accepted.seq < head) {
+			heads[key] = row.accepted.seq
+		}
+	}
+	return heads
+}
+
+// isScheduledAfter reports whether the accepted message in row seq has never been claimed and is due
+// after t. The caller holds the lock.
+func (q *memoryQueue) isScheduledAfter(consumer string, seq int64, t time.Time) bool {
+	row, err := q.byConsumer[consumer].Read(context.Background(), seq)
+	return err == nil && row.Attempt == 0 && row.Envelope.DueAt.After(t)
+}
+
+// isHandling reports whether a transaction locks a message of the consumer. Otherwise it returns
+// errStillHandling if a message is leased. The caller holds the lock.
+func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked bool, err error) {
+	for id, row := range q.dedup.rows {
+		if id.consumer != consumer {
+			continue
+		}
+		if row.owner != nil || row.accepted != nil && row.accepted.fencedBy != nil {
+			return true, nil
+		}
+		if left, _ := row.leased(); left > 0 || row.unhandled() && q.isClaimed(ctx, row) {
+			err = errStillHandling
+		}
+	}
+	if q.changes.isChanging(consumer) {
+		return true, nil
+	}
+	return false, err
+}
+
+// isClaimed reports whether an accepted message has a lease that has not expired. The caller holds the lock.
+func (q *memoryQueue) isClaimed(ctx context.Context, row *memoryRow) bool {
+	queued, err := q.byConsumer[row.key.Consumer].Read(context.WithoutCancel(ctx), row.accepted.seq)
+	return err == nil && queued.LeaseUntil.After(time.Now())
+}
+
+// Stored is like [Store.Stored], but checks only the first [MaxPage] accepted messages for
+// failures. Later accepted messages are counted as Accepted even if they are retrying.
+func (m *Memory) Stored(ctx context.Context, consumer string) (Stored, error) {
+	if err := m.requireInit(); err != nil {
+		return Stored{}, err
+	}
+	counts, _, err := stored(ctx, &m.queue, consumer)
+	return counts, err
+}
+
+func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
+	if rowformat.IsRetryQueue(consumer) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		var stats outboxstore.Stats
+		for _, r := range q.records.retriesOf(rowformat.Consumer(consumer)) {
+			if stats.Pending++; r.receipt == "" {
+				stats.OldestAge = max(stats.OldestAge, time.Since(r.due))
+			}
+		}
+		return stats, nil
+	}
+	stats, err := q.of(consumer).Stats(ctx)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for id := range q.records.dead {
+		if row := q.dedup.rows[id]; id.consumer == consumer && (row == nil || row.owner != nil) {
+			stats.Dead++
+		}
+	}
+	return stats, err
+}
+
+func (q *memoryQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
+	rows, err := q.of(consumer).List(ctx, outboxstore.Filter{State: outboxstore.Pending, Limit: MaxPage})
+	for _, row := range rows {
+		if row.Rejections > 0 {
+			n++
+		}
+	}
+	return n, err
+}

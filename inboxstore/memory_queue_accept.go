@@ -1,0 +1,169 @@
+package inboxstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Accept behaves like [Store.Accept].
+func (m *Memory) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	if _, err := m.work.Conn(ctx); err != nil {
+		return nil, err
+	}
+	return accept(ctx, &m.queue, withTenants(ctx, envelopes))
+}
+
+// AcceptOwn behaves like [Store.AcceptOwn].
+func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
+		results, err = m.Accept(ctx, envelopes...)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return results, nil
+}
+
+func (q *memoryQueue) checkStored(envelopes []outboxstore.Envelope) error {
+	return q.of("").CheckEnvelopes(envelopes...)
+}
+
+// appendStored inserts the inbox row of each message, in a consistent order to prevent deadlocks.
+// It then appends the new messages to the consumer's queue.
+func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
+	conn, err := q.work.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]inbox.Key, len(envelopes))
+	slots := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
+	var order []int
+	seen := map[identity]int{}
+	for i, e := range envelopes {
+		keys[i] = inbox.Key{Consumer: consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+		slots[i] = i
+		for _, id := range identities(keys[i]) {
+			if first, repeats := seen[id]; repeats {
+				slots[i] = first
+				break
+			}
+		}
+		if slots[i] == i {
+			order = append(order, i)
+			for _, id := range identities(keys[i]) {
+				seen[id] = i
+			}
+		}
+	}
+	slices.SortFunc(order, func(i, j int) int { return compare(keys[i], keys[j]) })
+	rows := make([]*memoryRow, len(envelopes))
+	var fresh []int
+	for _, i := range order {
+		if rows[i] = q.retrying(keys[i]); rows[i] != nil {
+			continue
+		}
+		row, outcome, err := q.dedup.take(ctx, conn, keys[i])
+		if err != nil {
+			return nil, err
+		}
+		if rows[i] = row; outcome == inbox.Fresh {
+			fresh = append(fresh, i)
+		}
+	}
+	results := make([]outboxstore.Result, len(envelopes))
+	if err := q.keep(ctx, consumer, envelopes, fresh, rows, results); err != nil {
+		return nil, err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i, e := range envelopes {
+		if results[i].Outcome == 0 {
+			results[i] = already(rows[slots[i]], e)
+		}
+	}
+	return results, nil
+}
+
+// retrying lets Accept treat a message in the retry queue as a duplicate. Such a message has no
+// inbox row, so retrying returns a substitute row that is not stored. It returns nil if the message
+// is not in the retry queue or does have an inbox row.
+func (q *memoryQueue) retrying(key inbox.Key) *memoryRow {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	r := q.records.retrying[identities(key)[0]]
+	if r == nil || q.dedup.rowOf(key) != nil {
+		return nil
+	}
+	return &memoryRow{key: r.key, accepted: &memoryAccepted{envelope: r.envelope(), seq: r.seq}}
+}
+
+// keep appends the envelopes at the indexes in fresh to the consumer's queue, in index order, and
+// fills in their rows and results.
+func (q *memoryQueue) keep(
+	ctx context.Context, consumer string, envelopes []outboxstore.Envelope, fresh []int, rows []*memoryRow, results []outboxstore.Result,
+) error {
+	slices.Sort(fresh)
+	kept := make([]outboxstore.Envelope, len(fresh))
+	for n, i := range fresh {
+		kept[n] = envelopes[i]
+	}
+	stored, err := q.of(consumer).Append(delivery.WithoutTenant(ctx), kept...) // a handler can replay another tenant's message
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for n, i := range fresh {
+		results[i] = stored[n]
+		rows[i].accepted = &memoryAccepted{envelope: copyOf(envelopes[i]), seq: stored[n].Seq}
+		q.lastAccepted[consumer] = max(q.lastAccepted[consumer], stored[n].Seq)
+	}
+	return nil
+}
+
+// compare defines the order in which rows are locked, which is the same as in the outbox. A message
+// with an idempotency key is sorted by that key, because its duplicates can have different IDs.
+func compare(a, b inbox.Key) int {
+	last := func(k inbox.Key) identity { ids := identities(k); return ids[len(ids)-1] }
+	x, y := last(a), last(b)
+	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
+}
+
+// already returns the Accept result for the envelope given, which is a duplicate of the message in
+// row.
+func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
+	if row.accepted == nil || row.accepted.erased || row.accepted.stripped {
+		return identityOnly(row.key)
+	}
+	return outboxstore.Result{
+		Outcome: outboxstore.AlreadyEnqueued, Envelope: copyOf(row.accepted.envelope), Seq: row.accepted.seq,
+		Conflict: !bytes.Equal(row.accepted.envelope.Message.Payload, given.Message.Payload),
+	}
+}
+
+func copyOf(e outboxstore.Envelope) outboxstore.Envelope {
+	e.Message = copyMessage(e.Message)
+	return e
+}
+
+func copyMessage(msg *message.Message) *message.Message {
+	msg = msg.Copy()
+	msg.Payload = slices.Clone(msg.Payload)
+	return msg
+}

@@ -1,0 +1,247 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// memoryQueueSource delivers a consumer's accepted messages. Completing a message also updates its
+// inbox row.
+type memoryQueueSource struct {
+	*outboxstore.Memory
+	queue    *memoryQueue
+	consumer string
+}
+
+func (q *memoryQueue) openQueue(consumer string) outboxstore.Source {
+	return memoryQueueSource{q.of(consumer), q, consumer}
+}
+
+// Claim leases due messages, except those that are blocked by an earlier message with the same
+// ordering key in the retry queue.
+func (s memoryQueueSource) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	claimed, err := s.claim(ctx, request)
+	for _, c := range claimed {
+		s.awaitInboxRow(ctx, c.Envelope.Message.UUID)
+	}
+	return claimed, err
+}
+
+// awaitInboxRow waits until a claimed message's inbox row is visible. A commit reveals the queue's row first.
+func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
+	s.queue.mu.Lock()
+	row := s.queue.dedup.rowOf(inbox.Key{Consumer: s.consumer, MessageID: id})
+	if row == nil || row.owner == nil || row.accepted == nil {
+		s.queue.mu.Unlock()
+		return
+	}
+	ended := row.ended
+	s.queue.mu.Unlock()
+	select {
+	case <-ended:
+	case <-ctx.Done():
+	}
+}
+
+func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	s.queue.mu.Lock()
+	defer s.queue.mu.Unlock()
+	if s.queue.changes.isChanging(s.consumer) {
+		return nil, nil
+	}
+	limits := map[string]storage.ClaimLimit{} // see and_in_order in stored.sql
+	for _, r := range slices.Backward(s.queue.records.retriesOf(s.consumer)) {
+		switch {
+		case r.orderingKey == "":
+		case r.receipt != "":
+			limits[r.orderingKey] = storage.ClaimLimit{}
+		default:
+			limits[r.orderingKey] = storage.ClaimLimit{Seq: r.after, Due: r.due}
+		}
+	}
+	claimed, err := s.Memory.Claim(storage.WithOptions(ctx, storage.Options{Limits: limits}), request)
+	s.queue.noteClaims(s.consumer, claimed)
+	return claimed, err
+}
+
+// Complete marks messages as processed.
+func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
+	n, err := s.Memory.Complete(ctx, leases, false) // the inbox row keeps a copy of the message
+	s.queue.mu.Lock()
+	defer s.queue.mu.Unlock()
+	for _, l := range leases {
+		if lostOf(err, func(lost outboxstore.Lease) bool { return lost == l }) == nil {
+			s.queue.handled(s.consumer, l.Seq)
+		}
+	}
+	return n, err
+}
+
+// noteClaims records the leases of accepted messages. The caller holds the lock.
+func (q *memoryQueue) noteClaims(consumer string, claimed []outboxstore.Claimed) {
+	for _, c := range claimed {
+		if row := q.dedup.rows[messageIdentity(consumer, c.Envelope.Message.UUID)]; row != nil && row.unhandled() {
+			row.accepted.lease = c.Lease
+		}
+	}
+}
+
+// handled marks the row of an accepted message as processed. The caller holds the lock.
+func (q *memoryQueue) handled(consumer string, seq int64) {
+	for id, row := range q.dedup.rows {
+		if id.consumer == consumer && row.unhandled() && row.accepted.seq == seq {
+			row.accepted.handled, row.at = true, time.Now()
+		}
+	}
+}
+
+// start is like Store.start. It waits for the transactions that cancel or reschedule the message.
+func (q *memoryQueue) start(ctx context.Context, held *claim) (current bool, _ error) {
+	id := identities(held.key)[0]
+	for {
+		q.mu.Lock()
+		i := slices.IndexFunc(q.changes.pending, func(c *memoryChange) bool { return c.identity() == id })
+		if i < 0 {
+			defer q.mu.Unlock()
+			return q.recordStart(ctx, id, held), nil
+		}
+		ended := q.changes.pending[i].ended
+		q.mu.Unlock()
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return false, ctx.Err()
+		}
+	}
+}
+
+// recordStart marks the delivery as started, if held is the lease. The caller holds the lock.
+func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *claim) (current bool) {
+	if held.retry {
+		retry := q.records.retrying[id]
+		if current = retry != nil && retry.receipt == held.lease.Receipt; current {
+			retry.started = retry.receipt
+		}
+		return current
+	}
+	row := q.dedup.rows[id]
+	if row == nil || !row.unhandled() || row.accepted.lease != held.lease {
+		return false
+	}
+	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), held.lease.Seq)
+	if current = err == nil && queued.State == outboxstore.Leased; current {
+		row.accepted.started = held.lease.Receipt
+	}
+	return current
+}
+
+// hasStarted reports whether the delivery of a message's leased row in the given queue has started.
+// The caller holds the lock.
+func (q *memoryQueue) hasStarted(id identity, queue string) bool {
+	if rowformat.IsRetryQueue(queue) {
+		retry := q.records.retrying[id]
+		return retry == nil || retry.started == retry.receipt
+	}
+	row := q.dedup.rows[id]
+	return row == nil || row.accepted == nil || row.accepted.started == row.accepted.lease.Receipt
+}
+
+// fence is like Store.fence, for one message.
+func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *claim) (inbox.Outcome, error) {
+	c.begin()
+	fenced, err := q.lockAccepted(ctx, c)
+	if err != nil {
+		c.end(false)
+		return inbox.InFlight, err
+	}
+	if !fenced {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if row := q.dedup.rowOf(key); row != nil && row.processed() {
+			c.end(true)
+			return inbox.Duplicate, nil
+		}
+		c.end(false)
+		return inbox.InFlight, nil
+	}
+	err = q.work.AfterEnd(ctx, func(committed bool) {
+		if committed {
+			q.mu.Lock()
+			q.handled(key.Consumer, c.lease.Seq)
+			q.mu.Unlock()
+		}
+		c.end(committed)
+	})
+	return inbox.Fresh, err
+}
+
+// lockAccepted locks an accepted message until the transaction of ctx ends, if c is its lease.
+func (q *memoryQueue) lockAccepted(ctx context.Context, c *claim) (bool, error) {
+	conn, err := q.work.Conn(ctx)
+	if err != nil {
+		return false, err
+	}
+	var locked *memoryAccepted
+	// Callbacks run in reverse order, so this one runs after the queue has unlocked its row.
+	err = q.work.AfterEnd(ctx, func(bool) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if locked != nil && locked.fencedBy == conn {
+			locked.fencedBy = nil
+		}
+	})
+	if err != nil {
+		return false, err
+	}
+	queue := q.of(c.key.Consumer)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	fenced, err := queue.CompleteIn(ctx, c.lease)
+	if row := q.dedup.rows[identities(c.key)[0]]; fenced && row != nil && row.accepted != nil {
+		locked = row.accepted
+		locked.fencedBy = conn
+	}
+	return fenced, err
+}
+
+func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
+	outcomes := make([]inbox.Outcome, len(keys))
+	for i, key := range keys {
+		var err error
+		if outcomes[i], err = q.fence(ctx, key, claimOf(q.dedup.origin(), key)); err != nil {
+			return nil, err
+		}
+	}
+	return outcomes, nil
+}
+
+// removeAccepted removes an accepted message and its inbox row if the lease is still current, and
+// passes the removed envelope to the callback while holding the lock.
+func (q *memoryQueue) removeAccepted(ctx context.Context, held *claim, then func(outboxstore.Envelope)) error {
+	queue := q.of(held.key.Consumer)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if n, err := queue.Complete(ctx, []outboxstore.Lease{held.lease}, false); n == 0 {
+		return errors.Join(inbox.ErrInFlight, err)
+	}
+	held.settle(true)
+	row := q.dedup.rowOf(held.key)
+	q.dedup.remove(row)
+	then(row.accepted.envelope)
+	return nil
+}
+
+func (q *memoryQueue) completeUnhandled(ctx context.Context, held *claim) error {
+	return q.removeAccepted(ctx, held, func(outboxstore.Envelope) {
+		id := identities(held.key)[0]
+		delete(q.records.failures, id)
+		delete(q.records.dead, id)
+	})
+}

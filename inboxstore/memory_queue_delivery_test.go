@@ -1,0 +1,40 @@
+package inboxstore
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// F5: a handler that started earlier would not find its own message, so Erase would leave the payload.
+func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, claims := NewMemory(uow.NewMemory()), make(chan []outboxstore.Claimed, 1)
+		// These are the steps of Accept, with a claim between the commits of the two rows.
+		require.NoError(t, m.work.Do(t.Context(), func(ctx context.Context) error {
+			conn, err := m.work.Conn(ctx)
+			require.NoError(t, err)
+			row, _, err := m.dedup.take(ctx, conn, inbox.Key{Consumer: "billing", MessageID: "m"})
+			require.NoError(t, err)
+			require.NoError(t, uow.AfterCommit(ctx, func() {
+				go func() {
+					claimed, _ := m.queue.openQueue("billing").Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour})
+					claims <- claimed
+				}()
+				synctest.Wait()
+				require.Empty(t, claims)
+			}))
+			envelopes := []outboxstore.Envelope{{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}}
+			return m.queue.keep(ctx, "billing", envelopes, []int{0}, []*memoryRow{row}, make([]outboxstore.Result, 1))
+		}))
+		require.Len(t, <-claims, 1)
+	})
+}

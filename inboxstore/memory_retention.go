@@ -1,0 +1,126 @@
+package inboxstore
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// memoryRetention purges the old rows of a Memory.
+type memoryRetention struct {
+	mu      *sync.Mutex
+	records *memoryRecords
+	dedup   *memoryDedup
+}
+
+// Purge is like [Store.Purge], but never deletes the originals of edited messages.
+func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, error) {
+	if err := m.requireInit(); err != nil {
+		return 0, err
+	}
+	return m.retention.purge(keep, limit), nil
+}
+
+func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	old := func(at time.Time, age time.Duration, purged int64) bool {
+		return age > 0 && time.Since(at) > age && purged < int64(limit)
+	}
+	needed, hooks := rt.neededKeys(), rt.neededDeadHooks()
+	var processed, stored, dead int64
+	for _, row := range rt.dedup.rows {
+		if !row.processed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
+			continue
+		}
+		if row.accepted != nil && !row.accepted.stripped && old(row.at, keep.Stored, stored) {
+			row.expire()
+			stored++
+		}
+		if old(row.at, keep.Processed, processed) && !needed[inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}] {
+			for _, id := range row.ids { // delete all of the row's entries, but count the row once
+				delete(rt.dedup.rows, id)
+				rt.records.drop(id)
+			}
+			processed++
+		}
+	}
+	for id, f := range rt.records.failures {
+		if old(f.LastFailedAt, keep.failures(), dead) {
+			delete(rt.records.failures, id)
+			dead++
+		}
+	}
+	for id, d := range rt.records.dead {
+		if old(d.diedAt, keep.Dead, dead) {
+			delete(rt.records.dead, id)
+			dead++
+		}
+	}
+	return processed + dead + stored
+}
+
+// neededKeys returns the consumer and idempotency key of each dead or retrying message that has no
+// inbox row under its own ID. Purge keeps other messages' inbox rows with these keys, in any
+// tenant, so that a later replay or retry is still recognized as a duplicate. The caller holds the
+// lock.
+func (rt *memoryRetention) neededKeys() map[inbox.Key]bool {
+	needed := map[inbox.Key]bool{}
+	need := func(id identity, key inbox.Key) {
+		if key.IdempotencyKey != "" && rt.dedup.rows[id] == nil {
+			needed[inbox.Key{Consumer: key.Consumer, IdempotencyKey: key.IdempotencyKey}] = true
+		}
+	}
+	for id, d := range rt.records.dead {
+		need(id, d.key)
+	}
+	for id, r := range rt.records.retrying {
+		need(id, r.key)
+	}
+	return needed
+}
+
+// neededDeadHooks returns the IDs and idempotency keys of the dead hooks' inbox rows that Purge
+// must keep, because their message is stored and can die again. It adds the results of
+// [record.protectedKeys]. The caller holds the lock.
+func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
+	needed := map[identity]bool{}
+	need := func(key inbox.Key) {
+		key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
+		for _, id := range identities(key) {
+			needed[id] = true
+		}
+	}
+	stored := func(r *record) {
+		need(r.key)
+		for _, key := range r.protectedKeys() {
+			needed[identities(key)[0]] = true
+		}
+	}
+	for _, d := range rt.records.dead {
+		stored(&d.record)
+	}
+	for _, r := range rt.records.retrying {
+		stored(&r.record)
+	}
+	for _, row := range rt.dedup.rows {
+		if row.unhandled() {
+			need(row.key)
+		}
+	}
+	return needed
+}
+
+// expire removes the content of a finished message after Retention.Stored. Like a stripped row, a
+// canceled or erased message keeps its mark.
+func (r *memoryRow) expire() {
+	if a := r.accepted; a.canceled || a.erased {
+		a.envelope, a.stripped = erasedEnvelope(a.envelope), true
+		return
+	}
+	r.accepted = nil
+}

@@ -1,0 +1,103 @@
+package inboxstore
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// memoryRetrySource is the retryQueue of a Memory.
+type memoryRetrySource struct {
+	retries         *memoryRetries
+	consumer, topic string
+	wake            chan struct{}
+}
+
+func (rs *memoryRetries) openRetries(consumer, topic string) retryQueue {
+	return memoryRetrySource{rs, consumer, topic, make(chan struct{}, 1)}
+}
+
+func (s memoryRetrySource) Wake() <-chan struct{} { return s.wake }
+
+func (s memoryRetrySource) WakeUp() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Claim leases due messages of the subscription's topic, at most one per ordering key.
+func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, _ error) {
+	s.retries.mu.Lock()
+	defer s.retries.mu.Unlock()
+	if s.retries.changes.isChanging(s.consumer) {
+		return nil, nil
+	}
+	now, heads, size := time.Now(), s.retries.queue.acceptedHeads(s.consumer), int64(0)
+	for _, r := range s.retries.records.retriesOf(s.consumer) {
+		head, blocked := heads[r.orderingKey]
+		if blocked && head > 0 { // see and_in_order in stored.sql
+			blocked = head <= r.after && r.receipt == "" && !s.retries.queue.isScheduledAfter(s.consumer, head, r.due)
+		}
+		if r.orderingKey != "" {
+			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
+		}
+		due := !r.due.After(now) || r.orderingKey != "" && r.claims <= r.attempts && s.retries.dedup.rows[identities(r.key)[0]].taken()
+		if blocked || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(s.topic, r.topic) {
+			continue
+		}
+		r.receipt, r.until = rand.Text(), now.Add(request.Lease)
+		r.claims++
+		e := r.envelope()
+		e.DueAt, e.Message.Metadata = r.due, rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
+		claimed = append(claimed, outboxstore.Claimed{
+			Lease: outboxstore.Lease{Seq: r.seq, Receipt: r.receipt}, Envelope: e, Attempt: r.claims, Rejections: r.attempts, Until: r.until,
+		})
+		if size += int64(len(e.Message.Payload)); len(claimed) == request.Limit || size >= request.MaxBytes {
+			break
+		}
+	}
+	return claimed, nil
+}
+
+// change calls fn on the retry that lease refers to. It returns the number of retries changed: 1,
+// or 0 if the lease is lost.
+func (s memoryRetrySource) change(lease outboxstore.Lease, fn func(*memoryRetry)) int {
+	s.retries.mu.Lock()
+	defer s.retries.mu.Unlock()
+	for _, r := range s.retries.records.retrying {
+		if r.seq == lease.Seq && r.receipt == lease.Receipt {
+			fn(r)
+			return 1
+		}
+	}
+	return 0
+}
+
+func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Lease, _ bool) (n int, _ error) {
+	for _, lease := range leases {
+		n += s.change(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, identities(r.key)[0]) })
+	}
+	return n, nil
+}
+
+func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, d time.Duration) (n int, _ error) {
+	for _, lease := range leases {
+		n += s.change(lease, func(r *memoryRetry) { r.until = time.Now().Add(d) })
+	}
+	return n, nil
+}
+
+func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Release) (n int, _ error) {
+	for _, release := range releases {
+		n += s.change(release.Lease, func(r *memoryRetry) { r.receipt, r.due = "", time.Now().Add(release.Delay) })
+	}
+	return n, nil
+}
+
+func (s memoryRetrySource) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
+	return s.Release(ctx, released(rejections))
+}

@@ -1,0 +1,169 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
+)
+
+// Fail behaves like [Store.Fail].
+func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
+	if err := m.requireInit(); err != nil {
+		return 0, errors.Join(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}.Validate(), err)
+	}
+	return m.retries.fail(ctx, f, optionsOf(ctx))
+}
+
+func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
+	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
+	if err := key.Validate(); err != nil {
+		return 0, err
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	id := identities(key)[0]
+	if row := rs.dedup.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
+		return 0, inbox.ErrInFlight // see Store.requireUnerased
+	}
+	known := rs.records.failures[id]
+	if known == nil {
+		known = &Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}
+		rs.records.failures[id] = known
+	}
+	grace := opts.Grace
+	if opts.Earliest != nil {
+		grace = max(grace, opts.Earliest(known.Attempts))
+	}
+	if !f.Counted {
+		known.Attempts++
+	}
+	if time.Since(known.FirstFailedAt) < grace {
+		known.Attempts--
+	}
+	known.Attempts = max(1, known.Attempts)
+	known.Topic, known.LastError, known.LastFailedAt = f.Topic, inbox.Clean(f.Error, MaxErrorLength), time.Now()
+	if mayLeaveBacklog(ctx, f, opts) {
+		rs.records.leaveBacklog(id)
+	}
+	return known.Attempts, nil
+}
+
+// Uncount behaves like [Store.Uncount].
+func (m *Memory) Uncount(_ context.Context, consumer, messageID string) error {
+	if err := m.requireInit(); err != nil {
+		return err
+	}
+	m.retries.uncount(messageIdentity(consumer, messageID))
+	return nil
+}
+
+func (rs *memoryRetries) uncount(id identity) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if known := rs.records.failures[id]; known != nil {
+		if known.Attempts--; known.Attempts == 0 {
+			delete(rs.records.failures, id)
+		}
+	}
+}
+
+// Forget behaves like [Store.Forget].
+func (m *Memory) Forget(_ context.Context, consumer, messageID string) error {
+	if err := m.requireInit(); err != nil {
+		return err
+	}
+	m.retries.forget(messageIdentity(consumer, messageID))
+	return nil
+}
+
+func (rs *memoryRetries) forget(id identity) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	delete(rs.records.failures, id)
+}
+
+// countPostponed behaves like [Store.countPostponed].
+func (rs *memoryRetries) countPostponed(ctx context.Context, p inbox.Postponed, opts callOptions) (attempts int, err error) {
+	if !opts.Uncounted {
+		return rs.fail(ctx, failureOf(p), opts)
+	}
+	if err := p.Key.Validate(); err != nil {
+		return 0, err
+	}
+	if mayLeaveBacklog(ctx, failureOf(p), opts) {
+		rs.mu.Lock()
+		rs.records.leaveBacklog(identities(p.Key)[0])
+		rs.mu.Unlock()
+	}
+	return rs.failureCount(ctx, p.Key)
+}
+
+func (rs *memoryRetries) failureCount(_ context.Context, key inbox.Key) (int, error) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if known := rs.records.failures[identities(key)[0]]; known != nil {
+		return known.Attempts, nil
+	}
+	return 0, nil
+}
+
+func (rs *memoryRetries) extendGrace(consumer string, since time.Time) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for id, f := range rs.records.failures {
+		if id.consumer == consumer {
+			f.FirstFailedAt = f.FirstFailedAt.Add(min(time.Since(since), time.Since(f.FirstFailedAt)))
+		}
+	}
+}
+
+// Failing behaves like [Store.Failing].
+func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing, err error) {
+	if err := errors.Join(filter.prepare(), m.requireInit()); err != nil {
+		return nil, err
+	}
+	return m.retries.failing(filter), nil
+}
+
+func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for id, f := range rs.records.failures {
+		if row := rs.dedup.rows[id]; row != nil && row.processed() || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
+			continue
+		}
+		shown := *f
+		if f.FirstFailedAt.After(f.LastFailedAt) { // see extendGrace
+			shown.FirstFailedAt = f.LastFailedAt
+		}
+		found = append(found, shown)
+	}
+	slices.SortFunc(found, func(x, y Failing) int { return y.LastFailedAt.Compare(x.LastFailedAt) })
+	return found[:min(len(found), filter.Limit)]
+}
+
+// FailureGroups is like [Store.FailureGroups], but groups at most [MaxPage] dead messages and
+// [MaxPage] retrying messages.
+func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Failures, error) {
+	filter.After, filter.Limit = 0, MaxPage
+	dead, err := m.ListDead(ctx, filter)
+	if err != nil {
+		return inbox.Failures{}, err
+	}
+	failing, err := m.Failing(ctx, filter)
+	var groups fingerprint.Groups
+	for _, d := range dead {
+		groups.Add(fingerprint.Failure{
+			Consumer: d.Consumer, Topic: d.Envelope.Topic, MessageID: d.Envelope.Message.UUID, Error: d.LastError, Seq: d.Seq, Dead: true,
+			First: d.DiedAt, Last: d.DiedAt,
+		})
+	}
+	for _, f := range failing {
+		groups.Add(fingerprint.Failure{Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Error: f.LastError, First: f.FirstFailedAt, Last: f.LastFailedAt})
+	}
+	return inbox.Failures{Groups: groups.All(), MoreDead: len(dead) == MaxPage, MoreFailing: len(failing) == MaxPage}, err
+}

@@ -1,0 +1,126 @@
+package inboxstore
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// memoryRecords is the state of [memoryRetries]. It is a separate type because memoryDedup and
+// memoryQueue, which memoryRetries uses, also need it.
+type memoryRecords struct {
+	// retrying is the retry queue. It holds messages from brokers that have failed, were replayed,
+	// or wait for an earlier message with the same ordering key.
+	retrying map[identity]*memoryRetry
+	// dead holds the dead messages. They do not take part in deduplication, so a redelivery is
+	// handled again.
+	dead map[identity]*memoryDead
+	// failures holds the failure count of each message.
+	failures map[identity]*Failing
+	lastSeq  int64 // the last row number assigned to a retry, dead message or saved original
+}
+
+// memoryRetry is a broker's message in a retry queue of a Memory.
+type memoryRetry struct {
+	record
+	after      int64 // row number of the last message that was accepted before this one
+	claims     int
+	receipt    string // empty unless leased
+	started    string // the token of the latest lease whose delivery has started
+	due, until time.Time
+}
+
+// memoryDead is a dead message.
+type memoryDead struct {
+	record
+	details outboxstore.Envelope // without the message
+	diedAt  time.Time
+}
+
+func (d *memoryDead) row() DeadRow {
+	e := d.details
+	e.Message = d.envelope().Message
+	return DeadRow{Seq: d.seq, Consumer: d.key.Consumer, Envelope: e, Attempts: d.attempts, LastError: d.lastError.String, DiedAt: d.diedAt}
+}
+
+// envelope returns a copy of the record's message, with the message ID as its UUID.
+func (r *record) envelope() outboxstore.Envelope {
+	msg := copyMessage(r.message)
+	msg.UUID = r.key.MessageID
+	return outboxstore.Envelope{Topic: r.topic, Message: msg, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, OrderingKey: r.orderingKey}
+}
+
+// nextSeq returns an unused row number. The caller holds the lock.
+func (t *memoryRecords) nextSeq() int64 {
+	t.lastSeq++
+	return t.lastSeq
+}
+
+// retriesOf returns a consumer's retry queue in order. The caller holds the lock.
+func (t *memoryRecords) retriesOf(consumer string) (queue []*memoryRetry) {
+	for id, r := range t.retrying {
+		if id.consumer == consumer {
+			queue = append(queue, r)
+		}
+	}
+	slices.SortFunc(queue, func(a, b *memoryRetry) int { return cmp.Compare(a.seq, b.seq) })
+	return queue
+}
+
+// retryingOrDead returns the message with the given identity that is in the retry queue or dead, or
+// nil. The caller holds the lock.
+func (t *memoryRecords) retryingOrDead(id identity) *record {
+	if retry := t.retrying[id]; retry != nil {
+		return &retry.record
+	}
+	if dead := t.dead[id]; dead != nil {
+		return &dead.record
+	}
+	return nil
+}
+
+// copiesOfID behaves like [Store.copyIDs]. An empty consumer matches all. The caller holds the lock.
+func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity) {
+	from, to := ident.CopyRange(messageID)
+	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(t.retrying)), maps.Keys(t.dead)) {
+		if (consumer == "" || id.consumer == consumer) && from <= id.value && id.value < to && ident.OfRow(id.value, t.retryingOrDead(id).origin) == messageID {
+			found = append(found, id)
+		}
+	}
+	return found
+}
+
+// leaveBacklog is like [Store.leaveBacklog]. The caller holds the lock.
+func (t *memoryRecords) leaveBacklog(id identity) {
+	if r := t.retrying[id]; r != nil && strings.HasPrefix(r.orderingKey, rowformat.BacklogKeyPrefix) {
+		r.orderingKey = ""
+	}
+}
+
+// markDead stores a dead message and resets its failure count. The caller holds the lock.
+func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
+	id, dead := identities(r.key)[0], &memoryDead{record: *r, details: e, diedAt: time.Now()}
+	if known := t.dead[id]; known != nil {
+		dead.seq = known.seq
+	} else {
+		dead.seq = t.nextSeq()
+	}
+	dead.message, dead.details.Message, dead.details.DueAt = copyMessage(r.message), nil, time.Time{}
+	dead.origin.Invalid = ""
+	t.dead[id] = dead
+	delete(t.failures, id)
+	delete(t.retrying, id)
+}
+
+// drop deletes a message's retry, dead row and failure count. The caller holds the lock.
+func (t *memoryRecords) drop(id identity) {
+	delete(t.retrying, id)
+	delete(t.dead, id)
+	delete(t.failures, id)
+}

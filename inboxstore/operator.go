@@ -1,0 +1,63 @@
+package inboxstore
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+)
+
+// sqlOperator runs the operator's commands. Each operator_*.go file holds one group of commands.
+type sqlOperator struct {
+	db        *sqlrun.Runner
+	sql       operatorStatements
+	dedup     *sqlDedup
+	queue     *sqlQueue
+	retries   *sqlRetries
+	retention *sqlRetention
+	facts     *sqlFacts
+	observers observers
+
+	// These need the tables of migration 3 or later.
+	pauses                     *pauses.Table
+	states                     *msgstate.Reader
+	routers                    *activity.Routers
+	erasing, forgetting, grace *optional.Feature
+}
+
+// operatorStatements holds the statements that differ between dialects; see dialect/statements.go.
+type operatorStatements struct {
+	retryNow, readEdited, lockWait      string
+	scanStored, payload, insertStripped string // inbox_erase.sql
+	lockStored, writers                 string // inbox_forget.sql
+	unclaim, extendGrace, scanProcessed bool
+
+	// Each error is nil unless the dialect cannot support the command.
+	noFind, noEdit, noGroups, noForget, noClock error
+}
+
+func newSQLOperator(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, retries *sqlRetries, retention *sqlRetention, facts *sqlFacts, paused *pauses.Table) *sqlOperator {
+	work := db.Work()
+	s := &sqlOperator{
+		db: db, dedup: dedup, queue: queue, retries: retries, retention: retention, facts: facts,
+		pauses: paused, states: msgstate.NewReader(work, optional.Inbox), routers: activity.NewRouters(work),
+		erasing: optional.New(work, "inbox_erase.sql"), forgetting: optional.New(work, "inbox_forget.sql"), grace: optional.New(work, "failures.sql"),
+	}
+	s.sql = operatorStatements{
+		retryNow: db.Choose("retry_now"), readEdited: db.Choose("read_as_was"), lockWait: facts.marks.Choose("lock_wait"),
+		scanStored: s.erasing.Choose("scan_messages", "scan_stored"), payload: s.erasing.Choose("payload"),
+		lockStored: s.forgetting.Choose("lock_stored"), writers: s.forgetting.Choose("writers"),
+		unclaim: facts.marks.Has("unclaim"), extendGrace: db.Has("extend_grace"), scanProcessed: s.erasing.Has("scan_processed"),
+
+		noFind:   unsupported(db, db.Has("find_message"), "inboxstore: dialect %s has no find.sql, which Find requires"),
+		noEdit:   unsupported(db, db.Has("edit"), "inboxstore: dialect %s has no edit.sql, which EditDead requires"),
+		noGroups: unsupported(db, db.Has("dead_errors"), "inboxstore: dialect %s has no failures.sql, which FailureGroups requires"),
+		noForget: unsupported(db, db.Has("find_message"), "dialect %s needs find.sql"),
+		noClock:  unsupported(db, retention.sql.db.Has("clock"), "dialect %s needs purge.sql"),
+	}
+	if s.erasing.Has("mark_stripped") {
+		s.sql.insertStripped = s.erasing.Choose("insert_stripped")
+	}
+	return s
+}

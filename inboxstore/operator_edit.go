@@ -1,0 +1,146 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+)
+
+// Edit describes the changes that [Store.EditDead] applies to a dead message.
+type Edit = inbox.Edit
+
+// EditDead changes the payload or metadata of a dead message and replays it under the same ID, as
+// [Store.ReplayDead] does. If the message cannot be replayed, nothing is changed.
+//
+// A copy of the unedited message is saved with the editor's name. [Store.Find] reports the row
+// number of that copy, and [Store.ReadEdited] reads it. [Store.Purge] deletes it after 30 days plus
+// [Retention.Stored], or never if Retention.Stored is zero or negative.
+func (s *Store) EditDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
+	if err := errors.Join(validateEdit(ctx, s.ReadDead, seq, m), s.Validate()); err != nil {
+		return Changed{}, err
+	}
+	return s.operator.editDead(ctx, seq, m)
+}
+
+func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed, error) {
+	if s.sql.noEdit != nil {
+		return Changed{}, s.sql.noEdit
+	}
+	changed := Changed{Asked: 1}
+	var consumers []string
+	err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+		if err := s.edit(ctx, seq, m, text); err != nil {
+			return err
+		}
+		if consumers, err = s.retries.transitions.replay(ctx, []int64{seq}); err == nil && len(consumers) == 0 {
+			err = errNotReplayable
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, errNotReplayable), s.db.Work().Class(err) == dialect.LockTimeout:
+		return changed, nil
+	case err != nil:
+		return changed, fmt.Errorf("inboxstore: edit: %w", err)
+	}
+	changed.Changed = 1
+	s.queue.wakeEverywhere(ctx, consumers[0])
+	return changed, nil
+}
+
+// validateEdit validates an edit. It does not check metadata entries that are copied unchanged from
+// the dead message, because they may hold binary data that would fail the check.
+func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRow, error), seq int64, e Edit) error {
+	if err := e.Validate(); err == nil || e.Metadata == nil {
+		return err
+	}
+	if row, err := read(ctx, seq); err == nil {
+		e.Metadata = maps.Clone(e.Metadata)
+		maps.DeleteFunc(e.Metadata, func(key, value string) bool {
+			stored, found := row.Envelope.Message.Metadata[key]
+			return found && stored == value
+		})
+	}
+	return e.Validate()
+}
+
+// errNotReplayable rolls back an edit whose message cannot be replayed.
+var errNotReplayable = errors.New("the message is no longer dead, or another message has its ID or idempotency key")
+
+// edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
+func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
+	switch dead, err := s.db.Exec(ctx, "hold_dead", seq); {
+	case err != nil:
+		return err
+	case dead == 0:
+		return errNotReplayable
+	}
+	r, err := s.deadRecord(ctx, seq)
+	if err != nil {
+		return err
+	}
+	r.edit(m)
+	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
+	return storage.EditStatements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
+		return s.db.Exec(ctx, statement, args...)
+	}}.Apply(seq, m, text)
+}
+
+// deadRecord loads the ID and metadata of a dead message. It reuses the SQL statement that lists
+// dead messages, because every dialect has it.
+func (s *sqlOperator) deadRecord(ctx context.Context, seq int64) (*record, error) {
+	var r record
+	var metadata string
+	skip := new(any)
+	_, err := s.db.Row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
+		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
+	if err != nil || r.seq != seq {
+		return nil, cmp.Or(err, errNotReplayable)
+	}
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
+	return &r, nil
+}
+
+// EditedRow is the saved original of a dead message that was edited and replayed.
+type EditedRow struct {
+	// DeadRow is the original message. Its DiedAt field holds the time of the edit.
+	DeadRow
+	// By names the person who edited the message.
+	By string
+}
+
+// ReadEdited returns the original of a message that [Store.EditDead] changed. seq is the row number
+// of the saved original. ReadEdited returns [ErrNoRow] if there is no such row.
+func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
+	if err := s.Validate(); err != nil {
+		return EditedRow{}, errors.Join(err, ErrNoRow)
+	}
+	return s.operator.readEdited(ctx, seq)
+}
+
+func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
+	var row EditedRow
+	found := false
+	err := s.db.Read(ctx, func(ctx context.Context) error {
+		return s.db.Each(ctx, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, func(scan sqlrun.Scan) (err error) {
+			row.DeadRow, err = scanDead(scan)
+			row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
+			return err
+		})
+	})
+	switch {
+	case err != nil:
+		return row, fmt.Errorf("inboxstore: read original of edited message: %w", err)
+	case !found:
+		return row, ErrNoRow
+	}
+	return row, nil
+}

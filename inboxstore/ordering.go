@@ -1,0 +1,258 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// sqlOrdering keeps a broker's messages behind the stored messages with the same ordering key. It
+// implements [delivery.Lanes].
+type sqlOrdering struct {
+	db        *sqlrun.Runner
+	dedup     *sqlDedup
+	retries   *sqlRetries
+	listeners *listeners
+	lookups   lookupGroups
+
+	summarize                                string
+	sharesLookups, hasRecordKeys, mergesKeys bool
+}
+
+func newSQLOrdering(db *sqlrun.Runner, dedup *sqlDedup, retries *sqlRetries, listeners *listeners) *sqlOrdering {
+	return &sqlOrdering{
+		db: db, dedup: dedup, retries: retries, listeners: listeners, summarize: db.Choose("summarize_stored"),
+		sharesLookups: db.Has("find_stored"), hasRecordKeys: db.Has("topic_head"), mergesKeys: db.Has("topic_head", "merge_keys"),
+	}
+}
+
+// Behind keeps a message from a broker from overtaking an earlier message with the same ordering
+// key. Call it before handling the message. If the inbox stores such an earlier message that is
+// neither processed nor dead, Behind queues the new message after it.
+//
+// The results tell the caller what to do:
+//   - kept is true: the inbox has stored the message and will deliver it in order. Ack the delivery
+//     without running the handler.
+//   - hasCopy is true: the message is a redelivery, and its own delayed retry is first in line. Run
+//     the handler, and call [Store.Retire] on success to delete that retry.
+//   - Both are false: run the handler.
+func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
+	if err := s.Validate(); err != nil {
+		return false, false, err
+	}
+	return s.ordering.behind(ctx, p)
+}
+
+func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
+	if heldBy(ctx, p.Key) != nil || !s.retries.hasQueue {
+		return false, false, nil
+	}
+	opts := optionsOf(ctx)
+	how := opts.Queueing
+	if how.OnlyAhead && !s.sharesLookups { // a custom dialect would need a transaction per message
+		how.KeepIdentical = false
+	}
+	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
+	if err != nil {
+		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
+	}
+	if unaffected || head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
+		return false, false, nil // the usual case takes one round trip
+	}
+	if how.Check && head != "" && head != p.Key.MessageID && opts.IDs != delivery.IDsChanged { // saves a transaction
+		return false, false, delivery.ErrBlocked
+	}
+	r := newRecord(p, opts)
+	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+		kept, hasCopy, err = s.block(ctx, r, how, text)
+		return err
+	})
+	if err != nil {
+		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
+	}
+	for _, l := range s.listeners.of(p.Key.Consumer) {
+		l.drained.Store(false)
+	}
+	// If the earlier message with this ordering key finished while the new one was being stored,
+	// the subscribers were woken too early. Wake them again, so that the new message does not wait
+	// for the next poll.
+	if now, known := s.peekHead(ctx, p); !known || now != head || how.Force {
+		s.listeners.wake(p.Key.Consumer)
+	}
+	return kept, hasCopy, nil
+}
+
+func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queueing, text textFunc) (kept, hasCopy bool, err error) {
+	if how.KeepStored {
+		if seq, _, err := s.retries.transitions.findRetryingOrDead(ctx, r); err != nil || seq != 0 {
+			return err == nil, false, err
+		}
+	}
+	if how.KeepIdentical {
+		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || r.repeats(known, how) {
+			return err == nil, false, err
+		}
+	}
+	head, err := s.head(ctx, r)
+	if err != nil || head == "" && !how.Force {
+		return false, false, err
+	}
+	if how.Check {
+		if isNew, err := s.retries.transitions.isNew(ctx, r); err != nil || isNew {
+			return false, false, cmp.Or(err, delivery.ErrBlocked)
+		}
+	}
+	switch state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID); {
+	case err != nil, state == stateProcessed:
+		return false, false, err
+	case state == stateAccepted:
+		return true, false, nil
+	case how.Refuse:
+		return false, false, delivery.ErrBlocked
+	}
+	verdict, err := s.retries.transitions.compare(ctx, r, text)
+	if err != nil {
+		return false, false, err
+	}
+	if head == r.key.MessageID && !how.KeepFirst && !how.Force {
+		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || yieldsToRedelivery(known) {
+			return false, err == nil, err
+		}
+	}
+	if verdict == ident.Keep {
+		return true, false, s.retries.rows.deleteSuperseded(ctx, r)
+	}
+	return true, false, s.retries.transitions.enqueue(ctx, r, text, "behind", r.keyColumns()...)
+}
+
+// yieldsToRedelivery reports whether a redelivery may run instead of the stored message, which may be
+// nil. A message that has never failed is waiting for its due time, not for a retry.
+func yieldsToRedelivery(known *record) bool { return known == nil || known.attempts > 0 }
+
+// head returns the ID of the first unprocessed message with the ordering key of r, or "". It
+// deletes any earlier retries whose messages are already processed.
+func (s *sqlOrdering) head(ctx context.Context, r *record) (id string, err error) {
+	for previous := ""; ; previous = id {
+		if found, err := s.db.Row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id); err != nil || !found {
+			return "", err
+		}
+		if state, err := s.dedup.inboxState(ctx, r.key.Consumer, id); err != nil || state != stateProcessed || id == previous {
+			return id, err
+		}
+		if _, err := s.db.Exec(ctx, "unpostpone", r.queue, id); err != nil {
+			return "", err
+		}
+	}
+}
+
+// peekHead returns the ID of the first unfinished message of an ordering key, or "", without using
+// a transaction. known is false if the query fails or the driver does not support it.
+func (s *sqlOrdering) peekHead(ctx context.Context, p inbox.Postponed) (id string, known bool) {
+	_, err := s.db.LookRow(ctx, "postponed", []any{rowformat.RetryQueue(p.Key.Consumer), p.OrderingKey}, &id)
+	return id, err == nil
+}
+
+// Retire deletes a message from the retry queue after another delivery has processed it.
+func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	return s.ordering.retire(ctx, key)
+}
+
+func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
+	if err := s.db.Own(ctx, func(ctx context.Context) error { return s.retries.rows.deleteRetry(ctx, key) }); err != nil {
+		return fmt.Errorf("inboxstore: delete retry: %w", err)
+	}
+	s.listeners.wake(key.Consumer)
+	return nil
+}
+
+// The functions below change the ordering keys of messages in a retry queue.
+//
+// A deployment can switch a subscription between one message at a time, whose stored messages have
+// the topic's key, and the application's keys. The two kinds of keys must not overtake each other.
+// So while both are in use, all messages of the topic get the topic's key. Rows keep their sequence
+// numbers, and therefore their order.
+
+// findLane returns the messages that p must wait for. It changes the ordering key of p if the topic's keys
+// are merged. The usual case takes one round trip.
+func (s *sqlOrdering) findLane(ctx context.Context, p *inbox.Postponed, details delivery.Details) (lane delivery.Lane, err error) {
+	if details.RecordKeys.Record != "" && s.hasRecordKeys {
+		own := p.OrderingKey
+		lane.Head, err = s.findRecordLane(ctx, p, details.RecordKeys)
+		lane.Merged = p.OrderingKey != own && own == details.RecordKeys.Record
+		return lane, err
+	}
+	queue, topic := rowformat.RetryQueue(p.Key.Consumer), storedTopic(p.Topic)
+	if details.TopicKey != "" && s.mergesKeys {
+		err = peekRow(ctx, s.db, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &lane.Head, &lane.Merged)
+	} else {
+		err = peekRow(ctx, s.db, "postponed", []any{queue, p.OrderingKey}, &lane.Head)
+	}
+	if err == nil && lane.Merged {
+		p.OrderingKey, lane.Head = details.TopicKey, ""
+		err = s.db.Own(ctx, func(ctx context.Context) error {
+			if _, err := s.db.Exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
+				return err
+			}
+			_, err := s.db.Row(ctx, "postponed", []any{queue, details.TopicKey}, &lane.Head)
+			return err
+		})
+	}
+	return lane, err
+}
+
+// findRecordLane is findLane for a message whose ordering key is one of keys.
+func (s *sqlOrdering) findRecordLane(ctx context.Context, p *inbox.Postponed, keys delivery.RecordKeys) (head string, err error) {
+	// use gives p the key, and reports whether the retry queue has the other key.
+	use := func(key, other string) (hasOther bool) {
+		p.OrderingKey = key
+		err = peekRow(ctx, s.db, "topic_head", []any{rowformat.RetryQueue(p.Key.Consumer), key, storedTopic(p.Topic), other}, &head, &hasOther)
+		return hasOther && err == nil
+	}
+	if p.OrderingKey == keys.Record && !use(keys.Record, keys.Partition) {
+		return head, err
+	}
+	if use(keys.Partition, keys.Record) {
+		use(keys.Record, keys.Partition)
+	}
+	return head, err
+}
+
+// errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
+var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
+
+// Lane implements [delivery.Lanes].
+func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
+	if !s.retries.hasQueue {
+		return delivery.Lane{}, nil
+	}
+	lane, err := s.findLane(ctx, &p, details)
+	lane.Key = p.OrderingKey
+	return lane, err
+}
+
+// requireFirst merges the topic's keys before a message's first delivery from the retry queue. The
+// message may be a replay, which has entered the queue without merging them.
+func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topicKey string) error {
+	if !held.retry || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
+		return nil
+	}
+	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
+	switch lane, err := storeapi.InboxOf(held.store.public).Lanes.Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
+	case err != nil:
+		return outboxstore.Rejected(err)
+	case lane.Merged && lane.Head != held.key.MessageID:
+		return errNotFirst
+	}
+	return nil
+}

@@ -1,0 +1,248 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+)
+
+// Concurrent calls of Behind share one read-only query, in the manner of a group commit. Calls that
+// arrive while a query runs wait for the next query, so no call uses a result that predates it.
+//
+// The shared query only rules stored messages out. If it finds a row for a call, or if it fails, is
+// canceled or stalls, that call runs its own statements.
+
+// lookupStall is how long a query can delay other calls. Its connection may be half-open.
+const lookupStall = time.Second
+
+// lookupCall lists the ordering keys and the message ID whose rows can affect one call of Behind. Unused
+// fields are empty.
+type lookupCall struct {
+	keys [4]string
+	id   string
+}
+
+// newLookupCall returns false if the call cannot use the shared query.
+func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall, ok bool) {
+	how := details.Queueing
+	hasTopicKey := details.TopicKey != "" && details.TopicKey == p.OrderingKey // every other key affects it
+	if how.Force || how.KeepStored || hasTopicKey {
+		return l, false
+	}
+	l.keys = [...]string{p.OrderingKey, details.TopicKey, details.RecordKeys.Record, details.RecordKeys.Partition}
+	if how.KeepIdentical {
+		l.id = p.Key.MessageID
+	}
+	// JSON would alter invalid text, or the database would reject the whole query.
+	invalid := func(text string) bool { return inbox.TextFault(text, inbox.MaxID) != "" }
+	return l, !invalid(l.id) && !slices.ContainsFunc(l.keys[:], invalid)
+}
+
+// lookupResult holds the ordering keys and message IDs that have rows.
+type lookupResult struct{ keys, ids map[string]bool }
+
+// rulesOut reports whether l is known to have no rows. r is nil if the query has not succeeded.
+func (r *lookupResult) rulesOut(l lookupCall) bool {
+	return r != nil && !r.ids[l.id] && !slices.ContainsFunc(l.keys[:], func(key string) bool { return r.keys[key] })
+}
+
+// findLaneShared is findLane for Behind. unaffected is set if the shared query has ruled out all rows
+// that can affect the message, including its own stored copy.
+func (s *sqlOrdering) findLaneShared(ctx context.Context, p *inbox.Postponed, details *delivery.Details) (head string, unaffected bool, err error) {
+	var lane delivery.Lane
+	d := delivery.In(ctx)
+	l, ok := newLookupCall(p, details)
+	// Outside a router, the context of each call may select another database.
+	if ok && d != nil && d.Handler != nil && d.Subscription != nil && s.sharesLookups {
+		g, first := s.lookups.join(lookupScope{d.Handler, p.Key.Consumer}, l)
+		if first {
+			ranOwn := false
+			s.lookups.run(ctx, g, func() *lookupResult {
+				if len(g.calls) > 1 {
+					// The values of one message could restrict the connection to its tenant's rows. The
+					// handler's retries are claimed with the subscription's values too.
+					return s.findStored(delivery.WithValuesOf(ctx, d.Subscription), g)
+				}
+				if l.id != "" {
+					return s.findStored(ctx, g)
+				}
+				lane, err = s.findLane(ctx, p, *details) // also one query, but with a complete result
+				ranOwn = true
+				return nil
+			})
+			if ranOwn {
+				return lane.Head, false, err
+			}
+		}
+		if !g.wait(ctx) {
+			return "", false, ctx.Err()
+		}
+		if g.result.rulesOut(l) {
+			return "", true, nil
+		}
+	}
+	lane, err = s.findLane(ctx, p, *details)
+	return lane.Head, false, err
+}
+
+// findStored runs the shared query. It returns nil on failure, and leaves it to each call's own
+// statements to report an error.
+func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupResult {
+	keys, ids := make([]string, 0, 2*len(g.calls)), make([]string, 0, len(g.calls))
+	listed := make(map[string]bool, len(g.calls))
+	for _, l := range g.calls {
+		for _, key := range l.keys {
+			if key != "" && !listed[key] {
+				keys, listed[key] = append(keys, key), true
+			}
+		}
+		if l.id != "" {
+			ids = append(ids, l.id)
+		}
+	}
+	result := &lookupResult{keys: map[string]bool{}, ids: map[string]bool{}}
+	add := func(scan sqlrun.Scan) error {
+		var key, id int
+		switch err := scan(&key, &id); {
+		case err != nil:
+			return err
+		case key > 0 && key <= len(keys):
+			result.keys[keys[key-1]] = true
+		case id > 0 && id <= len(ids):
+			result.ids[ids[id-1]] = true
+		default:
+			return fmt.Errorf("find_stored returned the invalid positions %d and %d", key, id)
+		}
+		return nil
+	}
+	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, textList(keys), textList(ids)}
+	err := s.db.Fallback(sqlrun.IfRetryable, s.db.LookEach(ctx, "find_stored", args, add), func() error {
+		return s.db.Read(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
+	})
+	if err != nil {
+		return nil
+	}
+	return result
+}
+
+// summaryLimit is the LIMIT of summarize_stored.
+const summaryLimit = 100
+
+// Summarize returns the zero Summary on failure. ctx belongs to a router's delivery.
+func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
+	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
+	listed := map[int][]string{}
+	err := s.db.LookEach(ctx, s.summarize, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
+		var kind int
+		var text string
+		err := scan(&kind, &text)
+		listed[kind] = append(listed[kind], text)
+		return err
+	})
+	if err != nil {
+		return summary
+	}
+	return delivery.Summary{Keys: completeSet(listed[1]), IDs: completeSet(listed[2])}
+}
+
+func completeSet(texts []string) map[string]bool {
+	if len(texts) >= summaryLimit {
+		return nil
+	}
+	set := make(map[string]bool, len(texts))
+	for _, text := range texts {
+		set[text] = true
+	}
+	return set
+}
+
+// lookupScope identifies the calls that can share a query.
+type lookupScope struct {
+	handler  any // see delivery.Route
+	consumer string
+}
+
+// lookupGroups runs one query at a time for each scope. The zero value is ready to use.
+type lookupGroups struct {
+	mu   sync.Mutex
+	last map[lookupScope]*lookupGroup // only unfinished groups
+}
+
+// lookupGroup holds the calls that share one query.
+type lookupGroup struct {
+	scope    lookupScope
+	previous *lookupGroup // runs first; may be nil
+	calls    []lookupCall // read-only once started is set
+	started  bool
+	finished bool
+	result   *lookupResult // read-only once done is closed
+	done     chan struct{}
+}
+
+// join adds a call to a group whose query has not started. The first caller must run that group.
+func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, first bool) {
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	if g = gs.last[scope]; g == nil || g.started || len(g.calls) == MaxBatch {
+		if gs.last == nil {
+			gs.last = map[lookupScope]*lookupGroup{}
+		}
+		g = &lookupGroup{scope: scope, previous: g, done: make(chan struct{})}
+		gs.last[scope] = g
+	}
+	g.calls = append(g.calls, l)
+	return g, len(g.calls) == 1
+}
+
+// run calls query after the previous group has finished, unless ctx is canceled first. It always
+// finishes g, even if the driver panics.
+func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *lookupResult) {
+	var result *lookupResult
+	defer func() { gs.finish(g, result) }()
+	if g.previous != nil && !g.previous.wait(ctx) {
+		return
+	}
+	gs.mu.Lock()
+	for joined := 0; joined < len(g.calls); { // let the deliveries that have already started join
+		joined = len(g.calls)
+		gs.mu.Unlock()
+		runtime.Gosched()
+		gs.mu.Lock()
+	}
+	g.started, g.previous = true, nil
+	gs.mu.Unlock()
+	defer time.AfterFunc(lookupStall, func() { gs.finish(g, nil) }).Stop()
+	result = query()
+}
+
+// finish releases the calls of g and the next group. Further calls have no effect.
+func (gs *lookupGroups) finish(g *lookupGroup, result *lookupResult) {
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	if g.finished {
+		return
+	}
+	if gs.last[g.scope] == g {
+		delete(gs.last, g.scope)
+	}
+	g.finished, g.result = true, result
+	close(g.done)
+}
+
+// wait returns false if ctx is canceled before g has finished.
+func (g *lookupGroup) wait(ctx context.Context) bool {
+	select {
+	case <-g.done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

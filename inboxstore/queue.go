@@ -1,0 +1,248 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// sqlQueue owns the messages that Accept stored, and the delivery of all stored messages. Each consumer's
+// queue is an outboxstore.Store on the inbox_stored table.
+type sqlQueue struct {
+	db        *sqlrun.Runner
+	sql       queueStatements
+	dedup     *sqlDedup
+	facts     *sqlFacts
+	stored    *outboxstore.Store // not scoped to a consumer
+	expiries  *expiries
+	listeners listeners
+	pollers   pollers
+	// startOnce records the start of a delivery; see [queueComponent].
+	startOnce func(context.Context, *claim) (current bool, err error)
+	// ownerSuffix marks a new lease as not started.
+	ownerSuffix string
+
+	mu   sync.Mutex
+	subs map[string]*outboxstore.Store // queues of the consumers that have subscribed in this process
+}
+
+// queueStatements holds the statements that differ between dialects; see dialect/statements.go.
+type queueStatements struct {
+	beforePoll                                                 string
+	poll, firstKeyed, countQueues, countRetrying, countByTopic bool
+}
+
+func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, facts *sqlFacts) *sqlQueue {
+	s := &sqlQueue{db: db, dedup: dedup, facts: facts, stored: stored, expiries: newExpiries(db.Work()), subs: map[string]*outboxstore.Store{}}
+	s.sql = queueStatements{
+		beforePoll: db.Choose("before_poll"), poll: db.Has("poll"), firstKeyed: db.Has("first_keyed"),
+		countQueues: db.Has("count_queues"), countRetrying: db.Has("count_retrying"), countByTopic: db.Has("count_by_topic"),
+	}
+	s.listeners.wakeAccepted = func(consumer string) { s.of(consumer).WakeUp() }
+	s.startOnce = s.startUnrecorded
+	if db.Has("start") {
+		s.startOnce, s.ownerSuffix = s.recordStart, rowformat.ClaimedSuffix
+	}
+	return s
+}
+
+// of returns the queue of a consumer. Only queues with subscribers are cached, because only they
+// need wake-ups. Caching every queue could use unlimited memory, since consumer names may come from
+// external input.
+func (s *sqlQueue) of(consumer string) *outboxstore.Store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known := s.subs[consumer]; known != nil {
+		return known
+	}
+	return s.stored.Scope(consumer)
+}
+
+// subscribed returns the queue of a consumer and caches it.
+func (s *sqlQueue) subscribed(consumer string) *outboxstore.Store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.subs[consumer] == nil {
+		s.subs[consumer] = s.stored.Scope(consumer)
+	}
+	return s.subs[consumer]
+}
+
+func (s *sqlQueue) checkStored(envelopes []outboxstore.Envelope) error {
+	return s.stored.CheckEnvelopes(envelopes...)
+}
+
+func (s *sqlQueue) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) (results []outboxstore.Result, err error) {
+	if former, renamed := s.dedup.formerNames.Load(consumer); renamed {
+		results, err = s.appendRenamed(ctx, consumer, former.(string), envelopes)
+	} else {
+		results, err = s.of(consumer).Append(ctx, envelopes...)
+	}
+	if err == nil {
+		err = s.hideErased(ctx, results)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("inboxstore: accept: %w", err)
+	}
+	return results, nil
+}
+
+// appendRenamed implements Accept for a renamed consumer. A message that the consumer processed
+// under its former name is reported as a duplicate, and the others are accepted as usual.
+//
+// A Store on which NameConsumer was not called does not know the former name. It stores those
+// duplicates, and the router skips them on delivery.
+func (s *sqlQueue) appendRenamed(ctx context.Context, consumer, former string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
+	results := make([]outboxstore.Result, len(envelopes))
+	var fresh []outboxstore.Envelope
+	var slots []int
+	for i, e := range envelopes {
+		key := inbox.Key{Consumer: consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+		switch state, id, err := s.dedup.findFormer(ctx, key, former); {
+		case err != nil:
+			return nil, err
+		case state == stateProcessed:
+			key.MessageID = cmp.Or(id, key.MessageID)
+			results[i] = identityOnly(key)
+		default:
+			fresh, slots = append(fresh, e), append(slots, i)
+		}
+	}
+	appended, err := s.of(consumer).Append(ctx, fresh...)
+	for i, result := range appended {
+		results[slots[i]] = result
+	}
+	return results, err
+}
+
+// hideErased corrects the Accept results for duplicates of erased messages, and of canceled
+// messages whose content is purged. The empty payload would otherwise be reported as a conflict.
+func (s *sqlQueue) hideErased(ctx context.Context, results []outboxstore.Result) error {
+	var rows facts
+	for _, r := range results {
+		if r.Conflict && len(r.Envelope.Message.Payload) == 0 {
+			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
+		}
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	err := s.facts.readMarksIfAvailable(ctx, rows)
+	erased := map[int64]bool{}
+	for _, f := range rows {
+		erased[f.Seq] = erased[f.Seq] || f.Erased || !f.canceledAt.IsZero()
+	}
+	for i, r := range results {
+		if e := r.Envelope; erased[r.Seq] {
+			results[i] = identityOnly(inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
+		}
+	}
+	return err
+}
+
+// sqlAccepted is a queue of accepted messages. Completing a message updates both inbox_stored and
+// inbox_messages.
+type sqlAccepted struct {
+	*outboxstore.Store
+	queue *sqlQueue
+}
+
+func (s *sqlQueue) openQueue(consumer string) outboxstore.Source {
+	return sqlAccepted{s.subscribed(consumer), s}
+}
+
+// Complete marks messages as processed.
+func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
+	if len(leases) == 0 {
+		return 0, nil
+	}
+	seqs, err := q.queue.completeOwn(ctx, leases)
+	if err != nil {
+		return 0, fmt.Errorf("inboxstore: complete: %w", err)
+	}
+	lost := &outboxstore.LeaseLostError{Op: "complete", Asked: len(leases)}
+	for _, l := range leases {
+		if !seqs[l.Seq] {
+			lost.Lost = append(lost.Lost, l)
+		}
+	}
+	if len(lost.Lost) == 0 {
+		return len(seqs), nil
+	}
+	return len(seqs), lost
+}
+
+// completeOwn runs complete in a separate transaction. It ignores the cancellation of ctx, because
+// messages that were already handled must still be marked as processed.
+func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	defer cancel()
+	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
+		seqs, err = s.dedup.complete(ctx, leases)
+		return err
+	})
+	return seqs, err
+}
+
+// completeUnhandled finishes an accepted message that a middleware acked without running the
+// handler. It deletes the message's inbox row, so that a later message with the same ID is not
+// skipped as a duplicate. A message from a broker that is filtered out in this way leaves no inbox
+// row either.
+func (s *sqlQueue) completeUnhandled(ctx context.Context, held *claim) error {
+	held.begin()
+	err := s.db.Own(ctx, func(ctx context.Context) error {
+		if current, err := s.dedup.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
+			return cmp.Or(err, inbox.ErrInFlight)
+		}
+		if _, err := s.db.Exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
+			return err
+		}
+		_, err := s.db.Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
+		return err
+	})
+	held.end(err == nil)
+	return err
+}
+
+// start waits while the database is unavailable, because an outage must not count against a message.
+func (s *sqlQueue) start(ctx context.Context, held *claim) (current bool, err error) {
+	for {
+		current, err = s.startOnce(ctx, held)
+		waits := errors.As(err, new(*uow.OpError)) || dialect.Connection(err) ||
+			slices.Contains([]dialect.Class{dialect.Infrastructure, dialect.Retryable, dialect.LockTimeout}, s.db.Work().Class(err))
+		if !waits || !timeutil.Sleep(ctx, startRetry) {
+			return current, err
+		}
+	}
+}
+
+// startUnrecorded is startOnce for a dialect without the statement start.
+func (s *sqlQueue) startUnrecorded(ctx context.Context, held *claim) (current bool, err error) {
+	if held.retry { // the inbox row of a canceled message makes its retry a duplicate
+		return true, nil
+	}
+	return s.dedup.abandon(ctx, held.key) // only Erase ends such a lease early, and it marks the message as processed
+}
+
+func (s *sqlQueue) recordStart(ctx context.Context, held *claim) (current bool, err error) {
+	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
+		current, err = s.db.Row(ctx, "start", []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}, new(int64))
+		return err
+	}, uow.At(sql.LevelReadCommitted))
+	if err != nil {
+		return false, fmt.Errorf("inboxstore: start a delivery: %w", err)
+	}
+	return current, nil
+}

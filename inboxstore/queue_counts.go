@@ -1,0 +1,194 @@
+package inboxstore
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// Stored holds the number of a consumer's stored messages in each state. A count of
+// [outboxstore.StatsLimit] or more means at least that many.
+type Stored struct {
+	// Accepted counts the messages stored by Accept that are pending or scheduled, and Leased those
+	// that are running. Dead counts dead messages, including those from a broker.
+	Accepted, Leased, Dead int64
+	// Waiting counts the retrying messages that Accept stored, plus all messages in the consumer's
+	// retry queue. That queue holds messages from a broker that are retrying, replayed, running, or
+	// blocked behind an earlier message with the same ordering key.
+	Waiting int64
+}
+
+// Stored counts a consumer's stored messages by state. It does not use the unit of work of ctx.
+func (s *Store) Stored(ctx context.Context, consumer string) (Stored, error) {
+	if err := s.Validate(); err != nil {
+		return Stored{}, err
+	}
+	counts, _, err := stored(ctx, s.queue, consumer)
+	return counts, err
+}
+
+// stored counts a consumer's messages by state, in its queue of accepted messages and in its retry
+// queue. It also returns how long the most overdue of these messages has been due.
+func stored(ctx context.Context, store counter, consumer string) (Stored, time.Duration, error) {
+	// Count the dead rows before the retry queue. A concurrent replay moves dead rows into the
+	// retry queue, so the opposite order could miss them in both counts.
+	own, err := store.stats(ctx, consumer)
+	if err != nil {
+		return Stored{}, 0, err
+	}
+	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
+	counts, age := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}, max(own.OldestAge, retries.OldestAge)
+	if err != nil || own.Pending == 0 {
+		return counts, age, err
+	}
+	retrying, err := store.countRetrying(ctx, consumer)
+	retrying = min(retrying, own.Pending)
+	counts.Waiting += retrying
+	if own.Pending < outboxstore.StatsLimit { // otherwise the two counts cover different rows
+		counts.Accepted -= retrying
+	}
+	return counts, age, err
+}
+
+// countRetrying counts the accepted messages that are retrying.
+func (s *sqlQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
+	if !s.sql.countRetrying {
+		return 0, nil
+	}
+	err = s.db.Read(ctx, func(ctx context.Context) error {
+		_, err := s.db.Row(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
+		return err
+	})
+	return n, err
+}
+
+// StoredConsumers returns the sorted names of all consumers that have stored messages, in any
+// state.
+func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	return s.queue.storedConsumers(ctx)
+}
+
+func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
+	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
+		names, err = queryConsumers(ctx, s.db, "consumers")
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("inboxstore: list consumers: %w", err)
+	}
+	for i, name := range names {
+		names[i], _ = rowformat.OriginalOwner(rowformat.Consumer(name))
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// stats returns the statistics of one queue. Pass a consumer's name for its accepted and dead
+// messages, or the name of its retry queue.
+func (s *sqlQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
+	stats, err := s.of(consumer).Stats(ctx)
+	if err != nil {
+		return stats, fmt.Errorf("inboxstore: count stored messages: %w", err)
+	}
+	return stats, nil
+}
+
+// queueCounts is a store whose counts were read in advance. It queries the store only for the
+// queues that are missing.
+type queueCounts struct {
+	counter
+	byQueue map[string]queueCount
+}
+
+type queueCount struct {
+	outboxstore.Stats
+	retrying int64
+}
+
+// countTogether counts the queues of the consumers in one statement, if the store supports that.
+//
+// If the statement fails, the queues are counted separately, which reports any lasting error. Those
+// shorter statements may also succeed under the server's statement timeout.
+func countTogether(ctx context.Context, store counter, consumers []string) queueCounts {
+	s, ok := store.(*sqlQueue)
+	if !ok || !s.sql.countQueues || len(consumers) == 0 {
+		return queueCounts{counter: store}
+	}
+	queues := make([]string, 0, 2*len(consumers))
+	for _, consumer := range consumers {
+		queues = append(queues, consumer, rowformat.RetryQueue(consumer))
+	}
+	byQueue, err := s.countQueues(ctx, queues)
+	if err != nil {
+		return queueCounts{counter: store}
+	}
+	for _, consumer := range consumers {
+		if _, counted := byQueue[consumer]; !counted { // the retry queue must not be counted first; see stored
+			delete(byQueue, rowformat.RetryQueue(consumer))
+		}
+	}
+	return queueCounts{store, byQueue}
+}
+
+func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
+	list, err := json.Marshal(queues)
+	if err != nil {
+		return nil, err
+	}
+	err = s.db.Read(ctx, func(ctx context.Context) error {
+		byQueue = make(map[string]queueCount, len(queues))
+		return s.db.Each(ctx, "count_queues", []any{outboxstore.StatsLimit, string(list)}, func(scan sqlrun.Scan) error {
+			var position int
+			var c queueCount
+			var age *int64
+			if err := scan(&position, &c.Pending, &c.Leased, &c.Dead, &age, &c.retrying); err != nil {
+				return err
+			}
+			if age != nil {
+				c.OldestAge = time.Duration(*age) * time.Microsecond
+			}
+			byQueue[queues[position-1]] = c
+			return nil
+		})
+	})
+	return byQueue, err
+}
+
+func (q queueCounts) stats(ctx context.Context, queue string) (outboxstore.Stats, error) {
+	if c, counted := q.byQueue[queue]; counted {
+		return c.Stats, nil
+	}
+	return q.counter.stats(ctx, queue)
+}
+
+func (q queueCounts) countRetrying(ctx context.Context, consumer string) (int64, error) {
+	if c, counted := q.byQueue[consumer]; counted {
+		return c.retrying, nil
+	}
+	return q.counter.countRetrying(ctx, consumer)
+}
+
+// StoredByConsumer is like [Store.Stored] for several consumers, which it counts in one statement.
+// [Store.StoredConsumers] lists their names.
+func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[string]Stored, error) {
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	counts, all := countTogether(ctx, s.queue, consumers), make(map[string]Stored, len(consumers))
+	for _, consumer := range consumers {
+		var err error
+		if all[consumer], _, err = stored(ctx, counts, consumer); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}

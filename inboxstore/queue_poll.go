@@ -1,0 +1,244 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// watched is a subscription's queue in a [Store]. It learns of the rows that other processes commit
+// through notifications and a shared poll.
+type watched struct {
+	pausable
+	owner  *sqlQueue
+	name   string
+	cfg    *SubscriberConfig
+	poller pollerKey
+}
+
+// watch adds notifications and the shared poll to the named queue. A queue in memory needs neither.
+func (s *Subscriber) watch(name string, queue pausable, routerPauses *pauses.Cache) outboxstore.Source {
+	if owner, ok := s.store.queue.(*sqlQueue); ok {
+		return watched{queue, owner, name, &s.cfg, pollerKey{s.cfg.Poll, routerPauses}}
+	}
+	return queue
+}
+
+// Watch is called by the queue's forwarder. Until stop is called, it calls notified for a
+// notification, and wake when a poll finds that the queue may have due rows. polled is false if the
+// dialect has no shared poll.
+func (q watched) Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool) {
+	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Standby: standby, Logger: q.cfg.Logger}
+	stopPolling := func() {}
+	if polled = q.owner.sql.poll; polled {
+		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{q.name, wake})
+	}
+	stopListening := notify.Of(q.owner.db.Work()).Watch(uow.Detach(ctx), w)
+	return func() { stopListening(); stopPolling() }, polled
+}
+
+// wakeEverywhere wakes the subscribers of the consumers in this process and in others. Call it after
+// an operator's change has committed.
+func (s *sqlQueue) wakeEverywhere(ctx context.Context, consumers ...string) {
+	var queues []string
+	for _, consumer := range consumers {
+		s.listeners.wake(consumer)
+		queues = append(queues, consumer, rowformat.RetryQueue(consumer))
+	}
+	if len(queues) > 0 {
+		notify.Of(s.db.Work()).Announce(ctx, queues...)
+	}
+}
+
+// wakeAfterCommit wakes the consumer's subscribers when the transaction of ctx commits. The commit
+// of a joined transaction cannot be observed, so they then rely on repeated notifications or a poll.
+func (s *sqlQueue) wakeAfterCommit(ctx context.Context, consumer string) {
+	err := s.db.Work().AfterEnd(ctx, func(committed bool) {
+		if committed {
+			s.wakeEverywhere(ctx, consumer)
+		}
+	})
+	if errors.Is(err, uow.ErrJoined) {
+		notify.Of(s.db.Work()).AnnounceUncommitted(ctx, consumer, rowformat.RetryQueue(consumer))
+	}
+}
+
+// spotCheckEvery is the number of polls after which one queue, in rotation, claims regardless of
+// the poll's result. No queue can then stall if its claim sees rows that the poll does not, as with
+// a customized claim statement.
+const spotCheckEvery = 4
+
+// A poller finds the due queues of many subscriptions with one query, so that the cost of an idle
+// process does not depend on its number of handlers.
+type poller struct {
+	timeout  timeutil.Timeout
+	owner    *sqlQueue
+	interval time.Duration
+	early    chan struct{} // requests a poll now
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
+
+	mu     sync.Mutex
+	queues []*polledQueue
+}
+
+type polledQueue struct {
+	name string
+	wake func()
+}
+
+// pollers holds the running pollers of a store.
+type pollers struct {
+	mu  sync.Mutex
+	all map[pollerKey]*poller
+}
+
+type pollerKey struct {
+	interval time.Duration
+	// router identifies a router by its cache. Routers do not share a poll, because a pool's hooks
+	// can select a schema by the values of their contexts.
+	router *pauses.Cache
+}
+
+// poll calls q.wake whenever a poll finds that the queue may have due rows, until stop is called.
+// Calling early requests a poll immediately.
+func (s *sqlQueue) poll(ctx context.Context, key pollerKey, q *polledQueue) (early, stop func()) {
+	s.pollers.mu.Lock()
+	defer s.pollers.mu.Unlock()
+	p := s.pollers.all[key]
+	if p == nil {
+		p = &poller{owner: s, interval: key.interval, early: make(chan struct{}, 1)}
+		ctx, p.cancel = context.WithCancel(context.WithoutCancel(uow.Detach(ctx)))
+		p.running.Go(func() { p.run(ctx) })
+		if s.pollers.all == nil {
+			s.pollers.all = map[pollerKey]*poller{}
+		}
+		s.pollers.all[key] = p
+	}
+	p.update(func(queues []*polledQueue) []*polledQueue { return append(queues, q) })
+	return p.request, func() {
+		s.pollers.mu.Lock()
+		left := p.update(func(queues []*polledQueue) []*polledQueue {
+			return slices.DeleteFunc(queues, func(other *polledQueue) bool { return other == q })
+		})
+		if left == 0 {
+			delete(s.pollers.all, key)
+		}
+		s.pollers.mu.Unlock()
+		if left == 0 {
+			p.cancel()
+			p.running.Wait()
+		}
+	}
+}
+
+// update replaces the list of queues, and returns its new length.
+func (p *poller) update(change func([]*polledQueue) []*polledQueue) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.queues = change(p.queues)
+	return len(p.queues)
+}
+
+func (p *poller) snapshot() []*polledQueue {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.queues)
+}
+
+func (p *poller) request() {
+	select {
+	case p.early <- struct{}{}:
+	default:
+	}
+}
+
+// run polls until ctx is canceled. The first polls come sooner, because a restart often leaves
+// messages that are due shortly.
+func (p *poller) run(ctx context.Context) {
+	wait := max(p.interval/16, time.Millisecond)
+	for n := 1; ; n++ {
+		if timeutil.Sleep(ctx, wait-rand.N(wait/5), p.early) {
+			wait += min(wait, p.interval-wait)
+		}
+		queues := p.snapshot()
+		if ctx.Err() != nil {
+			return
+		}
+		p.pollOnce(ctx, queues)
+		if n%spotCheckEvery == 0 && len(queues) > 0 {
+			queues[n/spotCheckEvery%len(queues)].wake()
+		}
+	}
+}
+
+// pollOnce wakes the queues that may have due rows. If the query fails or is slow, it wakes all of
+// them. Each then claims for itself, and logs its own errors.
+func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
+	var due []*polledQueue
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		ctx, finished := p.timeout.Start(ctx)
+		defer finished()
+		due, err = p.owner.dueQueues(ctx, queues)
+	}()
+	for timeutil.Sleep(ctx, max(p.interval, time.Second), done) {
+		wakeAll(p.snapshot())
+	}
+	if ctx.Err() != nil { // with lib/pq, a query on a half-open connection ends late
+		timeutil.Sleep(context.Background(), time.Second, done)
+		return
+	}
+	if err != nil {
+		due = queues
+	}
+	wakeAll(due)
+}
+
+func wakeAll(queues []*polledQueue) {
+	for _, q := range queues {
+		q.wake()
+	}
+}
+
+// dueQueues returns the queues in which a claim may find rows.
+func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []*polledQueue, err error) {
+	names := make([]string, len(queues))
+	for i, q := range queues {
+		names[i] = q.name
+	}
+	list, err := json.Marshal(names)
+	if err != nil {
+		return nil, err
+	}
+	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
+		due = nil
+		if err := s.db.Run(ctx, s.sql.beforePoll); err != nil {
+			return err
+		}
+		return s.db.Each(ctx, "poll", []any{string(list)}, func(scan sqlrun.Scan) error {
+			var position int
+			if err := scan(&position); err != nil {
+				return err
+			}
+			due = append(due, queues[position-1])
+			return nil
+		})
+	}, uow.ReadOnly(), uow.At(sql.LevelReadCommitted))
+	return due, err
+}

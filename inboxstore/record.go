@@ -1,0 +1,202 @@
+package inboxstore
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+)
+
+// MaxErrorLength is the length, in bytes, to which an error text is truncated before it is stored
+// with a message.
+const MaxErrorLength = 2048
+
+// States of a row in inbox_stored.
+const (
+	recordPending = "accepted"
+	recordLeased  = "leased"
+	recordDead    = "dead"
+)
+
+// callOptions are the options of one call of Fail, Postpone, Behind or Bury.
+type callOptions struct {
+	delivery.Details
+	direct bool // the application has called the store, which then runs no dead hook
+}
+
+// optionsOf returns the options of a call. Only the entry points of a component use it.
+func optionsOf(ctx context.Context) callOptions {
+	details, ok := delivery.StoreOptionsIn[delivery.Details](ctx)
+	details.NoHook = details.NoHook || !ok
+	return callOptions{Details: details, direct: !ok}
+}
+
+// record is the in-memory form of a row in inbox_stored. A record that inPlace.lock returns has no
+// payload, topic or ordering key, because changing a message's state does not need them.
+type record struct {
+	seq                int64
+	queue, state       string
+	key                inbox.Key
+	topic, orderingKey string
+	message            *message.Message
+	origin             rowformat.Origin
+	ids                delivery.IDs // set only for a delivery
+	keepPayloads       bool         // see delivery.Details
+	movedFrom          string       // see delivery.Details
+	direct             bool         // the application has called the store, and cannot choose another ID
+	attempts           int
+	lastError          sql.NullString
+	stored             string // the metadata column of a locked row
+	undecodable        string // the metadata column, if it cannot be decoded
+}
+
+// newRecord returns the record of a broker's message that enters the retry queue.
+func newRecord(p inbox.Postponed, opts callOptions) *record {
+	if opts.direct {
+		opts.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
+	}
+	msg := message.NewMessage(p.UUID, p.Payload)
+	maps.Copy(msg.Metadata, p.Metadata)
+	p.Key.Claim = nil
+	return &record{
+		queue: rowformat.RetryQueue(p.Key.Consumer), state: recordPending, key: p.Key,
+		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: opts.Origin, ids: opts.IDs, keepPayloads: opts.KeepPayloads, direct: opts.direct,
+	}
+}
+
+// newDeadRecord builds the row to store for a message that is passed to Bury. If the application
+// calls Bury directly, the row is not marked as coming from a broker, so a replay delivers it
+// regardless of topic.
+func newDeadRecord(d inbox.Dead, opts callOptions) *record {
+	if opts.direct {
+		opts.UUID = d.MessageID
+	}
+	r := newRecord(inbox.Postponed{
+		Key:  inbox.Key{Consumer: d.Consumer, MessageID: d.MessageID, Tenant: d.Tenant, IdempotencyKey: d.IdempotencyKey},
+		UUID: opts.UUID, Topic: d.Topic, Payload: d.Payload, Metadata: d.Metadata, OrderingKey: opts.OrderingKey,
+	}, opts)
+	r.origin, r.movedFrom = opts.Origin, opts.MovedFrom
+	r.fail(d.Error, d.Attempts)
+	return r
+}
+
+func storedTopic(topic string) string { return inbox.Clean(topic, inbox.MaxID) }
+
+func (r *record) fail(cause string, attempts int) {
+	r.lastError, r.attempts = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}, attempts
+}
+
+// canGiveUp reports whether the message is retrying or is in the retry queue.
+func (r *record) canGiveUp() bool {
+	return (r.state == recordPending || r.state == recordLeased) && (r.lastError.Valid || rowformat.IsRetryQueue(r.queue))
+}
+
+// refineKey updates the tenant and idempotency key of a message from a broker to those of failed,
+// which the latest delivery computed. The stored values may be guesses, if an earlier delivery
+// failed before computing them. A message that Accept stored is left unchanged.
+func (r *record) refineKey(failed *record) {
+	if !failed.direct && r.origin.Broker {
+		r.key.Tenant, r.key.IdempotencyKey, r.origin = failed.key.Tenant, failed.key.IdempotencyKey, failed.origin
+	}
+}
+
+// confirmedKey returns the key to use for deduplicating the record. If the message failed before
+// the inbox middleware computed its idempotency key, the stored key is only an estimate.
+// confirmedKey then returns just the consumer and message ID, so that a wrong estimate cannot make
+// the message look like a duplicate.
+func (r *record) confirmedKey() inbox.Key {
+	if r.origin.Broker && !r.origin.KeyConfirmed {
+		return inbox.Key{Consumer: r.key.Consumer, MessageID: r.key.MessageID}
+	}
+	return r.key
+}
+
+// metadata returns the value for the record's metadata column. If the stored value could not be
+// decoded, it is returned unchanged. Replacing it with empty metadata would let a replay deliver
+// the message with its metadata missing.
+func (r *record) metadata() string {
+	if r.undecodable != "" {
+		return r.undecodable
+	}
+	return rowformat.Encode(r.queue, r.key.MessageID, r.message, r.origin)
+}
+
+// payload returns the value for the record's payload column. A nil payload becomes an empty one,
+// because the column does not allow NULL.
+func (r *record) payload() []byte {
+	if r.message.Payload == nil {
+		return []byte{}
+	}
+	return r.message.Payload
+}
+
+// edit applies an operator's changes to the record. Operators see binary or long metadata values as
+// sanitized text. If the edit contains that text unchanged, the original bytes are kept.
+func (r *record) edit(e Edit) {
+	if e.Payload != nil {
+		r.message.Payload = slices.Clone(e.Payload)
+	}
+	if e.Metadata != nil {
+		r.message.Metadata = rowformat.WithBytes(e.Metadata, r.message.Metadata)
+	}
+	r.origin.Edited, r.origin.KeyConfirmed, r.origin.KeyFromMessage = r.origin.Broker, false, false
+}
+
+// displayed returns the message of a row for display to operators. Its UUID is set to the row's
+// message ID, which operators search by. A payload that was not loaded stays nil.
+func displayed(queue, id string, payload []byte, metadata string) *message.Message {
+	msg, _ := rowformat.Parse(queue, id, payload, metadata)
+	msg.UUID = id
+	if payload == nil {
+		msg.Payload = nil
+	}
+	return msg
+}
+
+// failureOf returns the failure that Postpone counts.
+func failureOf(p inbox.Postponed) inbox.Failure {
+	return inbox.Failure{Consumer: p.Key.Consumer, MessageID: p.Key.MessageID, Topic: p.Topic, Error: p.Error, Counted: p.Counted}
+}
+
+// unlessFresh returns nil if TryBegin returned inbox.Fresh, and an error for any other result.
+// Callers use it to avoid marking a message as dead that is already processed or is being handled.
+func unlessFresh(outcome inbox.Outcome, err error) error {
+	switch {
+	case err != nil, outcome == inbox.Fresh:
+		return err
+	case outcome == inbox.Duplicate:
+		return delivery.ErrDuplicate
+	}
+	return inbox.ErrInFlight
+}
+
+// content returns the first arguments of the statements that store a message in the retry queue.
+func (r *record) content(text textFunc) []any {
+	return []any{r.queue, r.key.MessageID, text(r.topic), r.payload(), text(r.metadata())}
+}
+
+// keyColumns returns the last arguments of the statement behind.
+func (r *record) keyColumns() []any {
+	return []any{r.key.Tenant, nullable(r.key.IdempotencyKey), nullable(r.orderingKey)}
+}
+
+// lockedColumns returns the scan destinations for a row of lock_record. Call decode after the scan.
+func (r *record) lockedColumns() []any {
+	return []any{&r.queue, &r.key.MessageID, &r.state, &r.key.Tenant, &r.key.IdempotencyKey, &r.stored, &r.lastError, &r.attempts}
+}
+
+// decode sets the fields that derive from the scanned columns.
+func (r *record) decode() {
+	r.key.Consumer = rowformat.Consumer(r.queue)
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, r.stored)
+	if json.Unmarshal([]byte(r.stored), new(map[string]string)) != nil {
+		r.undecodable = r.stored
+	}
+}

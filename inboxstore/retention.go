@@ -1,0 +1,344 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Retention specifies how long [Store.Purge] keeps rows, measured by the database's clock. A zero
+// or negative duration keeps the rows indefinitely, so the zero value keeps all messages.
+type Retention struct {
+	// Processed is how long the inbox row of a processed message is kept. Duplicates are detected
+	// only during this period. It must exceed the longest delay after which a message can arrive
+	// again, for example through a broker's redelivery, a replay from a dead-letter queue, or a
+	// consumer that was offline.
+	Processed time.Duration
+	// Stored is how long an accepted message and its payload are kept after the message is
+	// processed or canceled. An accepted message that is unfinished is never purged.
+	Stored time.Duration
+	// Dead is how long dead messages are kept. It also affects the failure counts of messages: a
+	// count is kept for the greater of Dead and Processed, and is never purged if Dead is zero or
+	// negative.
+	Dead time.Duration
+}
+
+// failures returns how long failure counts are kept: 0 (indefinitely) if r.Dead is not positive,
+// and otherwise the longer of r.Dead and r.Processed. Deleting a count too early would reset the
+// attempts of a message that is still retrying.
+func (r Retention) failures() time.Duration {
+	if r.Dead <= 0 {
+		return 0
+	}
+	return max(r.Dead, r.Processed)
+}
+
+// sqlRetention deletes the rows whose retention has expired.
+type sqlRetention struct {
+	db         *sqlrun.Runner
+	sql        purgeStatements
+	dedup      *sqlDedup
+	marks      *optional.Feature
+	expiries   *expiries
+	history    *activity.History
+	series     purge.Series
+	sweeper    optional.Sweeper
+	protection protection
+}
+
+func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, marks *optional.Feature, expiries *expiries, history *activity.History) *sqlRetention {
+	return &sqlRetention{db: db, sql: choosePurges(db, marks), dedup: dedup, marks: marks, expiries: expiries, history: history}
+}
+
+// Purge deletes rows that are older than their retention, and returns the total number deleted. It
+// deletes at most limit rows of each kind (inbox rows, processed stored messages, dead messages and
+// failure counts), each kind in a separate transaction. Call it repeatedly until it returns less
+// than limit.
+//
+// Each of these calls continues where the previous one ended, so use the same Store for all of them.
+// The last call also deletes the rows that earlier calls had to skip.
+//
+// A canceled or erased message loses its content after [Retention.Stored], which counts as a
+// deleted row. It is reported as canceled or erased until its inbox row is deleted.
+//
+// Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
+// retention of dead messages, or after 30 days if that is indefinite. The result omits these rows.
+//
+// Several processes can purge concurrently; each skips the rows that another has locked.
+//
+// The inbox row of a processed message is kept beyond its retention while a dead or retrying
+// message has the same idempotency key. A later replay or retry of that message is then still
+// skipped as a duplicate.
+func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, error) {
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+	return s.retention.purge(ctx, keep, limit)
+}
+
+func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
+	// Delete used sequence numbers, as outboxstore.Store.Purge does.
+	for deleted := int64(limit); s.sql.purgeNumbers && deleted > 0 && deleted >= int64(limit); {
+		err := s.db.Own(ctx, func(ctx context.Context) (err error) {
+			deleted, err = s.db.Exec(ctx, "purge_numbers", limit)
+			return err
+		})
+		if err != nil {
+			return 0, fmt.Errorf("inboxstore: purge sequence numbers: %w", err)
+		}
+	}
+	total, err := s.series.Purge(ctx, s.kinds(keep), limit)
+	if err != nil {
+		return total, fmt.Errorf("inboxstore: %w", err)
+	}
+	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
+		if err := s.sweeper.Sweep(ctx, s.marks, limit, total < int64(limit)); err != nil {
+			return total, fmt.Errorf("inboxstore: purge marks: %w", err)
+		}
+		if err := s.expiries.purge(ctx, limit, total < int64(limit)); err != nil {
+			return total, fmt.Errorf("inboxstore: purge the counts of expired leases: %w", err)
+		}
+	}
+	return total, s.purgeHistory(ctx, keep, limit, total)
+}
+
+func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
+	type deleteFunc = func(context.Context, *purge.Chunk) (int64, error)
+	in := func(transaction func(context.Context, func(context.Context) error, ...uow.Option) error, fn deleteFunc) deleteFunc {
+		return func(ctx context.Context, c *purge.Chunk) (n int64, err error) {
+			err = transaction(ctx, func(ctx context.Context) (err error) {
+				n, err = fn(ctx, c)
+				return err
+			})
+			return n, err
+		}
+	}
+	dead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
+		return s.sql.deleteStored(ctx, c, recordDead)
+	}
+	return []purge.Kind{
+		{Name: "processed", Age: keep.Processed, Delete: in(s.db.OwnPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
+		{Name: "stored", Age: keep.Stored, Delete: in(s.db.Own, s.purgeStored), Oldest: "oldest_stored", Args: []any{recordProcessed}},
+		{Name: "dead", Age: keep.Dead, Delete: in(s.db.Own, dead), Oldest: "oldest_stored", Args: []any{recordDead}},
+		{Name: "failure", Age: keep.failures(), Delete: in(s.db.Own, s.sql.deleteFailures), Oldest: "oldest_failure"},
+	}
+}
+
+// lag returns how far the oldest deletable row is past its retention.
+func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
+	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
+		lag, err = s.series.Lag(ctx, s.sql.db, s.kinds(Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}))
+		return err
+	})
+	return lag, err
+}
+
+// purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
+// of the same messages. A dead message that was later redelivered and processed still has a dead
+// row. Without the inbox row, that dead row could be replayed and processed a second time.
+func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int64, error) {
+	keys, err := s.deleteInboxRows(ctx, c)
+	if err == nil {
+		err = s.restoreProtected(ctx, keys, len(keys) < c.Limit)
+	}
+	if err != nil || len(keys) == 0 {
+		return 0, err
+	}
+	return int64(len(keys)), s.deleteRelated(ctx, messageList(keys))
+}
+
+// deleteInboxRows deletes a chunk of inbox rows and returns their keys. It also disables table scans
+// for the rest of the transaction.
+func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (keys []inbox.Key, err error) {
+	var key inbox.Key
+	ordered := s.sql.deleteInbox
+	if ordered {
+		if _, err := s.sql.db.Row(ctx, s.sql.hasAgeIndex, nil, &ordered); err != nil {
+			return nil, err
+		}
+	}
+	if ordered {
+		if _, err := s.db.UseIndexes(ctx); err != nil {
+			return nil, err
+		}
+		_, err = c.Scan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, func(purge.Cursor) { keys = append(keys, key) })
+		return keys, err
+	}
+	// Without the index of migration 2, the planner must be free to choose the BRIN index or a scan.
+	if err := s.db.Run(ctx, s.sql.beforePurge); err != nil {
+		return nil, err
+	}
+	err = s.db.Each(ctx, "purge", []any{c.Age.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
+		err := scan(&key.Consumer, &key.MessageID)
+		keys = append(keys, key)
+		return err
+	})
+	if err == nil {
+		_, err = s.db.UseIndexes(ctx)
+	}
+	return keys, err
+}
+
+// deleteRelated deletes the other rows of the listed messages, whose inbox rows are deleted.
+func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
+	for _, statement := range s.sql.related {
+		if err := statement.db.Run(ctx, statement.name, append([]any{list}, statement.args...)...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// The mark of a canceled or erased message must last as long as its inbox row, and needs the stored
+// row. After Retention.Stored, that row is therefore stripped instead of deleted: it loses its
+// content, and its finish time becomes the Unix epoch. Later purges start after that time, so they
+// do not read the stripped rows again. Earlier releases simply delete them.
+
+// isStripped reports whether the row remains only for its mark.
+func (f fact) isStripped() bool { return f.state == recordProcessed && f.finished.Unix() <= 0 }
+
+// purgeStored deletes or strips a chunk of expired rows of processed messages, and returns their
+// number. Without access to the marks, it deletes all of them.
+func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64, err error) {
+	err = s.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		if s.sql.lockStored == nil {
+			return errors.ErrUnsupported
+		}
+		var marked int64
+		seqs := map[string][]int64{}
+		add := func(row purge.Cursor) {
+			statement := "delete_expired"
+			if marked > 0 {
+				statement = "strip"
+			}
+			seqs[statement] = append(seqs[statement], row.Seq)
+		}
+		err = s.sql.lockStored(ctx, tx, c, &marked, add)
+		for statement, list := range seqs {
+			if n += int64(len(list)); err == nil {
+				_, err = tx.Exec(ctx, statement, seqList(list...))
+			}
+		}
+		return err
+	})
+	if errors.Is(err, errors.ErrUnsupported) {
+		return s.sql.deleteStored(ctx, c, recordProcessed)
+	}
+	return n, err
+}
+
+// purgeHistory deletes expired activity counts and attempt errors. It waits for the last call of a
+// series of purges, which is the call that has deleted fewer than limit rows.
+func (s *sqlRetention) purgeHistory(ctx context.Context, keep Retention, limit int, deleted int64) error {
+	if deleted >= int64(limit) {
+		return nil
+	}
+	if err := s.history.Purge(ctx, keep.Dead, limit); err != nil {
+		return fmt.Errorf("inboxstore: purge history: %w", err)
+	}
+	return nil
+}
+
+// protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r
+// together with them. A replay of r could otherwise repeat the handler or the dead hook.
+func (r *record) protectedKeys() (keys []inbox.Key) {
+	for _, id := range ident.Others(r.key.MessageID, r.origin) {
+		keys = append(keys, inbox.Key{Consumer: r.key.Consumer, MessageID: id}, inbox.Key{Consumer: rowformat.DeadHookConsumer(r.key.Consumer), MessageID: id})
+	}
+	return keys
+}
+
+// protection caches the protected keys during a series of purges, because finding them reads all
+// copies, or all dead and retrying rows if the database has no index of the copies.
+type protection struct {
+	mu    sync.Mutex
+	keys  map[inbox.Key]bool
+	until time.Time
+}
+
+// restoreProtected inserts those of the purged inbox rows again that are protected. last is true
+// for the last purge of a series.
+func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
+	p := &s.protection
+	p.mu.Lock()
+	keys, until := p.keys, p.until
+	p.keys = nil
+	p.mu.Unlock()
+	if len(purged) == 0 || s.sql.listCopies == sqlrun.Skip {
+		return nil
+	}
+	if keys == nil || time.Now().After(until) {
+		stores, err := s.storesFor(ctx, purged)
+		if err != nil || !stores {
+			return err
+		}
+		if keys, err = s.readProtected(ctx); err != nil {
+			return err
+		}
+		until = time.Now().Add(time.Minute)
+	}
+	if !last {
+		p.mu.Lock()
+		p.keys, p.until = keys, until
+		p.mu.Unlock()
+	}
+	for _, key := range purged {
+		if !keys[key] {
+			continue
+		}
+		if _, _, err := s.dedup.begin(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// storesFor reports whether the consumer of one of the keys has a stored message.
+func (s *sqlRetention) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
+	queues, err := queryConsumers(ctx, s.db, "consumers")
+	stores := map[string]bool{}
+	for _, queue := range queues {
+		consumer := rowformat.Consumer(queue)
+		stores[consumer], stores[rowformat.DeadHookConsumer(consumer)] = true, true
+	}
+	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), err
+}
+
+func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
+	keys := map[inbox.Key]bool{}
+	read := func(scan sqlrun.Scan) error {
+		var r record
+		var metadata string
+		if err := scan(&r.queue, &r.key.MessageID, &metadata); err != nil {
+			return err
+		}
+		r.key.Consumer = rowformat.Consumer(r.queue)
+		_, r.origin = rowformat.Parse(r.queue, r.key.MessageID, nil, metadata)
+		for _, key := range r.protectedKeys() {
+			keys[key] = true
+		}
+		return nil
+	}
+	indexed, err := s.db.Indexed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if indexed && s.sql.copies != sqlrun.Skip {
+		if err := s.sql.db.Each(ctx, s.sql.copies, nil, read); !s.db.Dropped(err) {
+			return keys, err
+		}
+	}
+	return keys, s.db.Each(ctx, s.sql.listCopies, nil, read)
+}

@@ -1,0 +1,89 @@
+package inboxstore
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+)
+
+// purgeStatements holds the statements of a purge. Those of purge.sql continue at a cursor. A custom
+// dialect can lack or override each of them, and then uses an older statement; see dialect/replacements.go.
+type purgeStatements struct {
+	db *sqlrun.Runner // purge.sql
+
+	deleteStored   func(ctx context.Context, c *purge.Chunk, state string) (int64, error)
+	deleteFailures func(context.Context, *purge.Chunk) (int64, error)
+	// lockStored locks expired rows of processed messages. For each, it sets marked and calls add. It is
+	// nil if the dialect cannot strip rows.
+	lockStored func(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error
+	related    []listStatement // delete the other rows of messages whose inbox rows are deleted
+
+	deleteInbox, purgeNumbers bool
+	hasAgeIndex, beforePurge  string
+	copies, listCopies        string // copies needs the indexes of migration 5
+}
+
+// listStatement is a statement whose first argument is a [messageList].
+type listStatement struct {
+	db   *sqlrun.Runner
+	name string
+	args []any
+}
+
+func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements {
+	db := sqlrun.New(older.Work(), purge.File)
+	either := func(name, olderName string, olderArgs ...any) listStatement {
+		if db.Has(name) {
+			return listStatement{db: db, name: name}
+		}
+		return listStatement{older, older.Choose(olderName), olderArgs}
+	}
+	p := purgeStatements{
+		db: db, deleteInbox: db.Has("delete_inbox"), purgeNumbers: older.Has("purge_numbers"),
+		hasAgeIndex: db.Choose("has_age_index"), beforePurge: older.Choose("before_purge"),
+		copies: db.Choose("copies"), listCopies: older.Choose("list_copies"),
+		related: []listStatement{
+			either("delete_related", "purge_rest"),
+			either("delete_retries", "purge_waiting", rowformat.RetrySuffix),
+			{db: older, name: older.Choose("purge_rest_failures")},
+		},
+		deleteStored: func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
+			return c.Delete(ctx, db, "delete_stored", c.From.Seq, state)
+		},
+		deleteFailures: func(ctx context.Context, c *purge.Chunk) (int64, error) { return c.Delete(ctx, db, "delete_failures") },
+	}
+	if !db.Has("delete_stored") {
+		p.deleteStored = func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
+			return older.Exec(ctx, "purge_stored", state, c.Age.Microseconds(), c.Limit)
+		}
+	}
+	if !db.Has("delete_failures") {
+		p.deleteFailures = func(ctx context.Context, c *purge.Chunk) (int64, error) {
+			return older.Exec(ctx, "purge_failures", c.Age.Microseconds(), c.Limit)
+		}
+	}
+	switch {
+	case !marks.Has("strip", "delete_expired"):
+	case db.Has("lock_stored"):
+		p.lockStored = func(ctx context.Context, _ optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
+			_, err := c.Scan(ctx, db, "lock_stored", []any{c.From.Seq}, []any{marked}, add)
+			return err
+		}
+	case marks.Has("expired"):
+		p.lockStored = lockExpired
+	}
+	return p
+}
+
+// lockExpired is the older lockStored.
+func lockExpired(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
+	return tx.Each(ctx, "expired", []any{c.Age.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
+		var row purge.Cursor
+		err := scan(&row.Seq, marked)
+		add(row)
+		return err
+	})
+}

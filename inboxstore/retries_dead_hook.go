@@ -1,0 +1,147 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime/debug"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// deadHook runs the application's dead hook during one call of Bury. The hook is deduplicated like
+// a consumer, by an inbox row in the same transaction; see [rowformat.DeadHookConsumer].
+type deadHook struct {
+	fn        delivery.DeadHook // nil if there is no hook
+	limit     func(context.Context) context.Context
+	dead      inbox.Dead
+	key       inbox.Key // the hook's inbox row
+	formerIDs []string  // the hook may have committed under these IDs
+	ran       bool      // fn was called in the latest transaction
+	// provisional is the key from before the application's middlewares, if the message has an
+	// idempotency key but has not passed them. It can suppress the hook, but never discards the message.
+	provisional *inbox.Key
+	suppressed  bool // see checkProvisional
+
+	handling *delivery.Handling // the context of that call
+}
+
+func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
+	if ident.IsReused(failed.key) { // the compensation would undo the message that has the original ID
+		fn = nil
+	}
+	key := failed.confirmedKey()
+	var provisional *inbox.Key
+	if whole := failed.origin.InnerID == "" && failed.origin.Parts == ""; whole && key.IdempotencyKey != failed.key.IdempotencyKey {
+		estimate := failed.key
+		provisional = &estimate
+		if failed.origin.KeyFromMessage || opts.KeysStable { // other keys can lack their tenant, and suppress another tenant's hook
+			key = estimate
+		}
+	}
+	if opts.RowID != d.MessageID { // a wrapper has changed the ID, so the other IDs could belong to another message
+		opts.MessageID, opts.FormerID = "", ""
+	}
+	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(opts.MessageID, key.MessageID)
+	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
+	if opts.FormerID != "" {
+		h.formerIDs = []string{opts.FormerID}
+	}
+	return h
+}
+
+// checkProvisional suppresses the hook if the provisional key is processed, or if its hook has
+// committed. requireFree returns [delivery.ErrDuplicate] if a key has an inbox row, and waits for a
+// concurrent transaction that inserts that row.
+func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(context.Context, inbox.Key) error) error {
+	if h.fn == nil || h.provisional == nil {
+		return nil
+	}
+	key := *h.provisional
+	err := requireFree(ctx, key)
+	if key.Consumer = h.key.Consumer; err == nil && h.key.IdempotencyKey == "" { // otherwise run checks the key
+		err = requireFree(ctx, key)
+	}
+	if h.suppressed = errors.Is(err, delivery.ErrDuplicate); h.suppressed {
+		return nil
+	}
+	return err
+}
+
+// run calls the hook in the transaction of ctx, unless it has already committed for the message.
+// begin inserts the hook's inbox row. run returns the hook's error unchanged, so that the unit of
+// work can retry a deadlock.
+func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Key) (inbox.Outcome, error)) (err error) {
+	if h.fn == nil {
+		return nil
+	}
+	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
+	committed := h.suppressed
+	for _, id := range append([]string{h.key.MessageID}, slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))...) {
+		key := h.key
+		if id != key.MessageID || h.suppressed { // an accepted message with the key may still need its hook
+			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
+		}
+		switch outcome, err := begin(ctx, key); {
+		case err != nil:
+			return err
+		case outcome == inbox.Duplicate:
+			committed = true
+		case outcome == inbox.InFlight: // the hook is running for a duplicate
+			return inbox.ErrInFlight
+		}
+	}
+	if committed {
+		return nil
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	dead := h.dead
+	dead.Payload, dead.Metadata, dead.Error = slices.Clone(dead.Payload), maps.Clone(dead.Metadata), inbox.Clean(dead.Error, MaxErrorLength)
+	h.ran = true
+	ctx = delivery.WithoutStoreOptions(ctx) // the hook may call the store for another message
+	h.handling = &delivery.Handling{Context: ctx, Mode: delivery.InDeadHook, Keys: func() []inbox.Key {
+		return []inbox.Key{{Consumer: dead.Consumer, MessageID: dead.MessageID}}
+	}}
+	if err = h.fn(h.handling, dead); err != nil {
+		_ = err.Error() // a typed nil pointer panics here, where the panic is recovered
+		return err
+	}
+	return ctx.Err()
+}
+
+// limited returns the context with which to begin Bury's transaction; see [delivery.Details.LimitHook].
+func (h *deadHook) limited(ctx context.Context) context.Context {
+	if h.fn == nil || h.limit == nil {
+		return ctx
+	}
+	return h.limit(ctx)
+}
+
+// options returns the options of Bury's transaction. A hook runs at its handler's isolation level.
+func (h *deadHook) options(ctx context.Context) []uow.Option {
+	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok && h.fn != nil && handler.Isolation() != sql.LevelDefault {
+		return []uow.Option{uow.At(handler.Isolation())}
+	}
+	return nil
+}
+
+// blame converts the error of Bury's transaction to a [delivery.DeadHookError] if the hook has run.
+// That includes a failed commit, which the hook can cause by ignoring the error of a statement.
+func (h *deadHook) blame(err error) error {
+	if err == nil || !h.ran {
+		return err
+	}
+	return delivery.DeadHookError{Text: inbox.Clean(err.Error(), MaxErrorLength)}
+}

@@ -1,0 +1,301 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// sqlFailures is the part of [sqlRetries] that owns the failure counts and the history of attempts.
+type sqlFailures struct {
+	db      *sqlrun.Runner
+	dedup   *sqlDedup
+	facts   *sqlFacts
+	history *activity.History
+	options []uow.Option // of Fail's transaction
+
+	failingFor, releaseBacklog string
+	readCount                  func(context.Context, inbox.Key) (int, error)
+}
+
+func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFailures {
+	s := &sqlFailures{db: db, dedup: dedup, facts: facts, history: activity.NewHistory(db.Work(), optional.Inbox), releaseBacklog: db.Choose("leave_backlog")}
+	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
+	// reads and writes the history. Fail needs only row locks.
+	if db.Work().Dialect().Name == dialect.Postgres.Name {
+		s.options = []uow.Option{uow.At(sql.LevelReadCommitted)}
+	}
+	if updatesInPlace(db) {
+		s.failingFor = "failing_for"
+	}
+	s.readCount = s.selectCount
+	if !db.Has("failure_count") {
+		s.readCount = countFromFacts(facts)
+	}
+	return s
+}
+
+// Fail records a failed delivery and returns the message's total number of failed deliveries. If
+// f.Counted is set, the delivery was already counted in advance, before the handler ran, and only
+// the error is recorded.
+//
+// Fail records nothing and returns [inbox.ErrInFlight] if the message has been erased.
+//
+// Fail uses a separate transaction, because the handler's transaction is rolled back. It does not
+// wait for running handlers, only for concurrent updates of the same message's failure count.
+func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
+	if err := cmp.Or(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}.Validate(), s.Validate()); err != nil {
+		return 0, err
+	}
+	return s.retries.failures.fail(ctx, f)
+}
+
+func (s *sqlFailures) fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
+	opts := optionsOf(ctx)
+	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+		if attempts, err = s.increment(ctx, f, opts, text); err != nil {
+			return err
+		}
+		return s.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, opts, text)
+	}, s.options...)
+	if err != nil {
+		return 0, fmt.Errorf("inboxstore: count failure: %w", err)
+	}
+	return attempts, nil
+}
+
+// increment implements Fail in the transaction of ctx.
+func (s *sqlFailures) increment(ctx context.Context, f inbox.Failure, opts callOptions, text func(string) string) (attempts int, err error) {
+	defer func() {
+		if err == nil {
+			err = s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
+		}
+	}()
+	record := func(increment int) (attempts int, err error) {
+		_, err = s.db.Row(ctx, "fail", []any{
+			f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), increment,
+		}, &attempts)
+		return attempts, err
+	}
+	excused, err := s.isExcused(ctx, f, opts, record)
+	if excused && f.Counted {
+		_, err = s.db.Exec(ctx, "uncount", f.Consumer, f.MessageID)
+	}
+	if err != nil {
+		return 0, err
+	}
+	increment := 1
+	if f.Counted || excused {
+		increment = 0
+	}
+	if attempts, err = record(increment); err == nil && mayLeaveBacklog(ctx, f, opts) {
+		err = s.leaveBacklog(ctx, f.Consumer, f.MessageID)
+	}
+	return attempts, err
+}
+
+// isExcused reports whether the current failure came too soon after the message's first failure to
+// count as an attempt. opts.Grace and opts.Earliest define how soon that is. isExcused calls
+// record(0), which returns the attempt count without incrementing it.
+func (s *sqlFailures) isExcused(ctx context.Context, f inbox.Failure, opts callOptions, record func(increment int) (int, error)) (bool, error) {
+	if opts.Grace <= 0 && opts.Earliest == nil {
+		return false, nil
+	}
+	var age int64
+	if found, err := s.db.Row(ctx, s.failingFor, []any{f.Consumer, f.MessageID}, &age); err != nil || !found {
+		return false, err
+	}
+	period := opts.Grace
+	if opts.Earliest != nil {
+		attempts, err := record(0)
+		if err != nil {
+			return false, err
+		}
+		period = max(period, opts.Earliest(attempts))
+	}
+	return microseconds(age) < period, nil
+}
+
+// Uncount decrements the failure count of a message. A caller can count a delivery as failed in
+// advance, with [Store.Fail], so that a crash counts as an attempt. Uncount undoes that if the
+// delivery was then interrupted or deferred instead of failing.
+func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	return s.retries.failures.uncount(ctx, consumer, messageID)
+}
+
+func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string) error {
+	err := s.db.Own(ctx, func(ctx context.Context) error {
+		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
+		if err == nil && n == 0 {
+			_, err = s.db.Exec(ctx, "uncount_last", consumer, messageID)
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("inboxstore: decrement failure count: %w", err)
+	}
+	return nil
+}
+
+// Forget resets the failure count of a message and deletes its last error.
+func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
+	if err := s.Validate(); err != nil {
+		return err
+	}
+	return s.retries.failures.forget(ctx, consumer, messageID)
+}
+
+func (s *sqlFailures) forget(ctx context.Context, consumer, messageID string) error {
+	err := s.db.Own(ctx, func(ctx context.Context) error {
+		_, err := s.db.Exec(ctx, "forget", consumer, messageID)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("inboxstore: reset failure count: %w", err)
+	}
+	return nil
+}
+
+// countPostponed counts the failure of a message that is about to be postponed, and returns the number
+// of its failed deliveries. With [delivery.Details.Uncounted], it only reads that number.
+func (s *sqlFailures) countPostponed(ctx context.Context, p inbox.Postponed, opts callOptions, text textFunc) (attempts int, err error) {
+	if !opts.Uncounted {
+		return s.increment(ctx, failureOf(p), opts, text)
+	}
+	if attempts, err = s.count(ctx, p.Key); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return 0, err
+	}
+	if mayLeaveBacklog(ctx, failureOf(p), opts) {
+		if err := s.leaveBacklog(ctx, p.Key.Consumer, p.Key.MessageID); err != nil {
+			return 0, err
+		}
+	}
+	return attempts, s.requireUnerased(ctx, p.Key.Consumer, p.Key.MessageID, opts)
+}
+
+// findFailureCount implements Find for middleware.Attempt; see [delivery.FindOptions].
+func findFailureCount(ctx context.Context, store *components, l Lookup) ([]inbox.Finding, error) {
+	key := inbox.Key{Consumer: l.Consumer, MessageID: l.MessageID}
+	n, err := store.retries.failureCount(ctx, key)
+	if held := heldBy(ctx, key); err == nil && held != nil && !held.belongsTo(store.origin) {
+		// Postpone counts in the store that delivers the message, and Fail in the handler's store.
+		var other int
+		other, err = held.store.retries.failureCount(ctx, key)
+		n = max(n, other)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("inboxstore: read failure count: %w", err)
+	}
+	return []inbox.Finding{{State: inbox.StateFailing, Consumer: l.Consumer, MessageID: l.MessageID, Attempts: n}}, nil
+}
+
+// count returns the number of failed deliveries of a message. It reads in the transaction of
+// ctx if there is one, because a handler may hold the pool's only connection.
+func (s *sqlFailures) count(ctx context.Context, key inbox.Key) (n int, err error) {
+	if optional.InTransaction(ctx, s.db.Work()) {
+		return s.readCount(ctx, key)
+	}
+	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
+		n, err = s.readCount(ctx, key)
+		return err
+	})
+	return n, err
+}
+
+func (s *sqlFailures) selectCount(ctx context.Context, key inbox.Key) (n int, err error) {
+	_, err = s.db.Row(ctx, "failure_count", []any{key.Consumer, key.MessageID}, &n)
+	return n, err
+}
+
+// recordAttempt adds a counted failure to the message's history, in the transaction that counted
+// it. It skips a delivery that has lost its lease or whose message is processed, so that the error
+// of an erased message cannot come back.
+func (s *sqlFailures) recordAttempt(ctx context.Context, key inbox.Key, cause string, number int, opts callOptions, text textFunc) error {
+	if opts.Provisional {
+		return nil
+	}
+	key.Tenant = cmp.Or(key.Tenant, opts.Tenant)
+	return s.addAttempt(ctx, key, text(inbox.Clean(cause, MaxErrorLength)), number, func(ctx context.Context, tx optional.Tx) (bool, error) {
+		if held := heldBy(ctx, key); held != nil && held.belongsTo(s.db.Work()) {
+			return tx.Row(ctx, "lock_leased", []any{held.lease.Seq, held.lease.Receipt}, new(int64))
+		}
+		state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
+		return state != stateProcessed, err
+	})
+}
+
+// recordDeath counts a message that the transaction of ctx has marked as dead, and adds its last
+// error to its history.
+func (s *sqlFailures) recordDeath(ctx context.Context, r *record, text textFunc) error {
+	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.key.Consumer, activity.Dead, 1) }) // the transaction is the store's own
+	return s.addAttempt(ctx, r.key, text(r.lastError.String), r.attempts, nil)
+}
+
+// addAttempt writes a history entry, unless the delivery in ctx has already written it. A delivery
+// can report one failure several times, for example to Fail and then to Bury.
+func (s *sqlFailures) addAttempt(ctx context.Context, key inbox.Key, cause string, number int, wanted func(context.Context, optional.Tx) (bool, error)) error {
+	f := activity.Failure{Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, Error: cause, Number: number}
+	d := delivery.In(ctx)
+	if d != nil && d.Recorded.Load() == f {
+		return nil
+	}
+	added, err := s.history.RecordFailure(ctx, f, wanted)
+	if added && d != nil {
+		_ = uow.AfterCommit(ctx, func() { d.Recorded.Store(f) })
+	}
+	return err
+}
+
+// requireUnerased returns [inbox.ErrInFlight] if a failed message was erased while its handler ran.
+// That rolls back the error text, which may contain the erased data, and ends the delivery's
+// retries. Call it after writing the failure count, which waits for a concurrent erasure.
+func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, opts callOptions) error {
+	if !mayBeErased(ctx, consumer, id, opts) {
+		return nil
+	}
+	if state, err := s.dedup.inboxState(ctx, consumer, id); err != nil || state != stateProcessed {
+		return err
+	}
+	return optional.IgnoreUnsupported(s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		c, err := s.facts.readCopies(ctx, tx, consumer, id)
+		if err != nil || c.current() == nil || !c.current().Erased {
+			return err
+		}
+		return inbox.ErrInFlight
+	}))
+}
+
+// mayBeErased reports whether an erasure of the given ID applies to the failure that opts describes.
+// A provisional count has no error text to reject. An ID that a middleware changes can be shared
+// by other messages, whose failures must still be counted.
+func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) bool {
+	shared := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
+	return !opts.Provisional && !shared
+}
+
+// mayLeaveBacklog reports whether f is the failure of a message that may be part of a paused backlog.
+func mayLeaveBacklog(ctx context.Context, f inbox.Failure, opts callOptions) bool {
+	held := heldBy(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})
+	return held != nil && held.retry && held.ordered && !opts.Provisional
+}
+
+// leaveBacklog lets the rest of a paused backlog overtake a message, if the message is part of one;
+// see [rowformat.BacklogKey].
+func (s *sqlFailures) leaveBacklog(ctx context.Context, consumer, id string) (err error) {
+	_, err = s.db.Exec(ctx, s.releaseBacklog, rowformat.RetryQueue(consumer), id, rowformat.BacklogKeyPrefix)
+	return err
+}

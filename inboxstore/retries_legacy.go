@@ -1,0 +1,122 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// byCopy implements [transitions] for a custom dialect that was copied before lifecycle.sql and retry.sql
+// existed. It is frozen.
+//
+// Such a dialect cannot turn a row of the retry queue into a dead row, so byCopy inserts a new dead row and
+// deletes the old row. The new row has no ordering key, and a replay treats it as if Accept had stored it.
+type byCopy struct {
+	db   *sqlrun.Runner
+	rows *storedRows
+
+	takeRow, describeDead string
+}
+
+func (*byCopy) findRetryingOrDead(context.Context, *record) (seq int64, dead bool, err error) {
+	return 0, false, nil
+}
+
+func (*byCopy) compare(context.Context, *record, textFunc) (ident.Verdict, error) {
+	return ident.Replace, nil
+}
+
+func (*byCopy) isNew(context.Context, *record) (bool, error) { return false, nil }
+
+func (*byCopy) readKnown(context.Context, *record) (*record, error) { return nil, nil }
+
+func (*byCopy) neverFailed(context.Context, *claim) (bool, error) { return false, nil }
+
+func (*byCopy) hasBulk(int) bool { return false }
+
+func (*byCopy) giveUpMany(_ context.Context, seqs []int64, _ textFunc) (consumers []string, rest []int64, err error) {
+	return nil, seqs, nil
+}
+
+func (*byCopy) keepRemainder(context.Context, *record, time.Duration) error { return nil }
+
+func (*byCopy) buryRejected(context.Context, outboxstore.Rejection) error {
+	return errors.ErrUnsupported
+}
+
+func (s *byCopy) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
+	_, err := s.db.Exec(ctx, statement, slices.Concat(r.content(text), args)...)
+	return err
+}
+
+func (s *byCopy) reschedule(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
+	return s.rows.postponeAgain(ctx, held, failed, wait, text)
+}
+
+func (s *byCopy) buryFromBroker(ctx context.Context, _ *claim, failed *record, text textFunc) error {
+	return s.rows.insertDead(ctx, failed, text)
+}
+
+func (s *byCopy) replay(ctx context.Context, seqs []int64) (consumers []string, err error) {
+	return s.rows.replayAccepted(ctx, seqs...)
+}
+
+func (s *byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer string, err error) {
+	var (
+		r                   record
+		payload             []byte
+		metadata, cause     string
+		contentType, source *string
+		occurred            storage.Time
+	)
+	found, err := s.db.Row(ctx, s.takeRow, []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
+		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)
+	if err != nil || !found {
+		return "", cmp.Or(err, inbox.ErrInFlight)
+	}
+	r.key.Consumer = rowformat.Consumer(r.queue)
+	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
+	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
+	consumer, id := r.key.Consumer, r.key.MessageID
+	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
+		if _, err := s.db.Exec(ctx, "unstage", consumer, id); err != nil {
+			return "", err
+		}
+	}
+	if err := s.rows.insertDead(ctx, &r, text); err != nil {
+		return "", err
+	}
+	occurredAt := sql.NullInt64{Int64: occurred.UTC().UnixMicro(), Valid: !occurred.UTC().IsZero()}
+	if err := s.db.Run(ctx, s.describeDead, consumer, id, contentType, source, occurredAt); err != nil {
+		return "", err
+	}
+	_, err = s.db.Exec(ctx, "forget", consumer, id)
+	return consumer, err
+}
+
+// countFromFacts returns sqlFailures.readCount for a dialect without the statement failure_count.
+func countFromFacts(facts *sqlFacts) func(context.Context, inbox.Key) (int, error) {
+	missing := unsupported(facts.db, facts.db.Has("find_message"), "dialect %s has no statement failure_count; add it to dead.sql")
+	return func(ctx context.Context, key inbox.Key) (n int, _ error) {
+		if missing != nil {
+			return 0, missing
+		}
+		rows, err := facts.read(ctx, key.MessageID)
+		for _, row := range rows {
+			if row.table == "failed" && row.queue == key.Consumer {
+				n = row.Attempts
+			}
+		}
+		return n, err
+	}
+}

@@ -1,0 +1,84 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// retryQueue is one subscription's view of a consumer's retry queue.
+type retryQueue interface {
+	outboxstore.Source
+	WakeUp()
+}
+
+// sqlRetryQueue is the retryQueue of a Store.
+type sqlRetryQueue struct {
+	*outboxstore.Store
+	escaped *outboxstore.Store // the same queue, with a separate scan position for the escaped topic
+	db      *sqlrun.Runner
+	topic   string
+}
+
+func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
+	if !s.hasQueue {
+		return nil
+	}
+	queue := rowformat.RetryQueue(consumer)
+	return sqlRetryQueue{s.queue.stored.Scope(queue), s.queue.stored.Scope(queue), s.db, topic}
+}
+
+// Claim leases due messages of the subscription's topic.
+func (q sqlRetryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
+	ctx, opts := storage.TakeOptions(ctx)
+	err = storage.RetryEscaped(func(text textFunc) (err error) {
+		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.Options{Topic: text(q.topic), Expired: opts.Expired}), request)
+		return err
+	})
+	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
+	// write escapes all text of a row when any field needs it. Look for that spelling too.
+	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
+		return q.escaped.Claim(storage.WithOptions(ctx, storage.Options{Topic: escaped, Expired: opts.Expired}), request)
+	}
+	return claimed, err
+}
+
+// Reject ends the leases of nacked retries, so that they are delivered again after their delay. It
+// does not count a failure, because Postpone is responsible for counting handler errors.
+func (q sqlRetryQueue) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
+	return q.Release(ctx, released(rejections))
+}
+
+func released(rejections []outboxstore.Rejection) []outboxstore.Release {
+	releases := make([]outboxstore.Release, len(rejections))
+	for i, r := range rejections {
+		releases[i] = outboxstore.Release{Lease: r.Lease, Delay: r.Delay}
+	}
+	return releases
+}
+
+// Complete deletes acked messages from the retry queue. It skips a row whose lease token no longer
+// matches, for example because another delivery has rescheduled it.
+func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease, _ bool) (int, error) {
+	if len(leases) == 0 {
+		return 0, nil
+	}
+	list, err := wireLeases(leases)
+	if err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	defer cancel()
+	err = q.db.Own(ctx, func(ctx context.Context) error {
+		_, err := q.db.Exec(ctx, "retried", list)
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("inboxstore: complete: %w", err)
+	}
+	return len(leases), nil
+}

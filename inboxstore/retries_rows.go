@@ -1,0 +1,93 @@
+package inboxstore
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+)
+
+// storedRows holds the steps on rows of inbox_stored that do not depend on the [transitions].
+type storedRows struct {
+	db         *sqlrun.Runner
+	dedup      *sqlDedup
+	unpostpone string
+}
+
+func (s *storedRows) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
+	_, err = s.db.Row(ctx, "find_record", []any{queue, id}, &seq, &state)
+	return seq, state, err
+}
+
+// fenced runs a statement that changes a row only if its lease token matches. It returns
+// [inbox.ErrInFlight] if the lease is lost.
+func (s *storedRows) fenced(ctx context.Context, statement string, args ...any) error {
+	var seq int64
+	if found, err := s.db.Row(ctx, statement, args, &seq); err != nil || !found {
+		return cmp.Or(err, inbox.ErrInFlight)
+	}
+	return nil
+}
+
+// deleteRetry deletes the row of a message in the retry queue, if there is one.
+func (s *storedRows) deleteRetry(ctx context.Context, key inbox.Key) (err error) {
+	_, err = s.db.Exec(ctx, s.unpostpone, rowformat.RetryQueue(key.Consumer), key.MessageID)
+	return err
+}
+
+// insertDead stores a message as dead in a new row, and deletes its row in the retry queue, if any.
+// It is used for dialects without lifecycle.sql and, on any dialect, when the application calls
+// Bury itself rather than through the middlewares.
+func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) error {
+	if err := s.dedup.requireUnhandled(ctx, r); err != nil {
+		return err
+	}
+	key := r.key
+	r.origin.Invalid = ""
+	_, err := s.db.Exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
+		text(rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)), text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
+	if err != nil {
+		return err
+	}
+	return s.deleteRetry(ctx, key)
+}
+
+// deleteSuperseded deletes the dead row of a message that also has a row in the retry queue.
+func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
+	dead, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
+	if err != nil || state != recordDead {
+		return err
+	}
+	// Check that the message still has a row in the retry queue. That row may be unlocked, so a
+	// concurrent transaction may have turned it into the dead row found above. Deleting the dead
+	// row would then lose the message.
+	if _, state, err = s.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
+		return err
+	}
+	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(dead))
+	return err
+}
+
+// postponeAgain is like reschedule, but does not refine the row's key.
+func (s *storedRows) postponeAgain(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
+	return s.fenced(ctx, "postpone_again", held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
+}
+
+// replayAccepted replays dead messages as accepted messages. A message stays dead if another inbox
+// row now holds its ID or idempotency key.
+func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consumers []string, err error) {
+	if len(seqs) == 0 {
+		return nil, nil
+	}
+	list := seqList(seqs...)
+	if _, err := s.db.Exec(ctx, "replay_ledger", list, lockTimeout(s.dedup.lockWait)); err != nil {
+		return nil, err
+	}
+	if _, err := s.db.Exec(ctx, "replay_failures", list); err != nil {
+		return nil, err
+	}
+	return queryConsumers(ctx, s.db, "replay", list)
+}

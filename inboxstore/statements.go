@@ -1,0 +1,131 @@
+package inboxstore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// This file holds the transactions and argument formats that several SQL components use.
+
+// files lists the SQL files that the store loads from a dialect.
+var files = []string{
+	"inbox.sql", "batch.sql", "leased.sql", "fence.sql", "dead.sql", "retry.sql", "consumer.sql", "find.sql", "failures.sql", "edit.sql",
+	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql",
+}
+
+// updatesInPlace reports whether the dialect has lifecycle.sql and retry.sql; see [transitions].
+func updatesInPlace(db *sqlrun.Runner) bool { return db.Has("lock_record", "postpone") }
+
+// unsupported returns nil if the dialect supports an operation, and otherwise that operation's error.
+// The verb in format receives the dialect's name.
+func unsupported(db *sqlrun.Runner, supported bool, format string) error {
+	if supported {
+		return nil
+	}
+	return fmt.Errorf(format+": %w", db.Work().Dialect().Name, errors.ErrUnsupported)
+}
+
+// textFunc adapts text to the encoding of the database.
+type textFunc = func(string) string
+
+// write runs fn in a separate transaction. If the database's encoding cannot represent a character,
+// write runs fn again with a textFunc that escapes the text.
+func write(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc) error, opts ...uow.Option) error {
+	return writeShared(ctx, db, func(ctx context.Context, text textFunc, _ func() error) error { return fn(ctx, text) }, opts...)
+}
+
+// writeShared is like write, for a transaction in which the application's code runs too. fn must call
+// restore before that code, to restore the planner settings.
+func writeShared(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc, restore func() error) error, opts ...uow.Option) error {
+	return storage.RetryEscaped(func(text textFunc) error {
+		return db.OwnPlain(ctx, func(ctx context.Context) error {
+			restore, err := db.UseIndexes(ctx)
+			if err != nil {
+				return err
+			}
+			return fn(ctx, text, restore)
+		}, opts...)
+	})
+}
+
+// writeNested is like write, but runs fn in a savepoint of the transaction of ctx.
+func writeNested(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc) error) error {
+	return storage.RetryEscaped(func(text textFunc) error {
+		return db.Work().Do(ctx, db.Borrowed(func(ctx context.Context) error { return fn(ctx, text) }))
+	})
+}
+
+// peekRow scans the first row of a query, if there is one. It begins a transaction only if the query
+// fails without one, which some drivers do not support.
+func peekRow(ctx context.Context, db *sqlrun.Runner, name string, args []any, dest ...any) error {
+	_, err := db.LookRow(ctx, name, args, dest...)
+	return db.Fallback(sqlrun.IfFailed, err, func() error {
+		return db.Own(ctx, func(ctx context.Context) error {
+			_, err := db.Row(ctx, name, args, dest...)
+			return err
+		})
+	})
+}
+
+// queryConsumers runs a statement that returns consumer names.
+func queryConsumers(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (consumers []string, err error) {
+	err = db.Each(ctx, name, args, func(scan sqlrun.Scan) error {
+		var consumer string
+		err := scan(&consumer)
+		consumers = append(consumers, consumer)
+		return err
+	})
+	return consumers, err
+}
+
+// seqList returns row numbers as a JSON array.
+func seqList(seqs ...int64) string {
+	list, _ := json.Marshal(seqs) // cannot fail for integers
+	return string(list)
+}
+
+func textList(texts []string) string {
+	list, _ := json.Marshal(texts) // cannot fail for strings
+	return string(list)
+}
+
+// messageList returns a JSON array of {consumer, id}.
+func messageList(keys []inbox.Key) string {
+	type wireMessage struct {
+		Consumer string `json:"consumer"`
+		ID       string `json:"id"`
+	}
+	gone := make([]wireMessage, len(keys))
+	for i, key := range keys {
+		gone[i] = wireMessage{key.Consumer, key.MessageID}
+	}
+	list, _ := json.Marshal(gone) // cannot fail for strings
+	return string(list)
+}
+
+func nullable(text string) any {
+	if text == "" {
+		return nil
+	}
+	return text
+}
+
+func lockTimeout(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) + "ms" }
+
+func deref(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+func microseconds(n int64) time.Duration { return time.Duration(max(0, n)) * time.Microsecond }
