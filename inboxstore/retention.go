@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -276,7 +277,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	keys, until := p.keys, p.until
 	p.keys = nil
 	p.mu.Unlock()
-	if len(purged) == 0 || s.sql.listCopies == sqlrun.Skip {
+	if len(purged) == 0 || cmp.Or(s.sql.copies, s.sql.listCopies) == sqlrun.Skip {
 		return nil
 	}
 	if keys == nil || time.Now().After(until) {
@@ -335,7 +336,7 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 	if err != nil {
 		return nil, err
 	}
-	if indexed && s.sql.copies != sqlrun.Skip {
+	if indexed && s.sql.copies != sqlrun.Skip || s.sql.listCopies == sqlrun.Skip {
 		if err := s.sql.db.Each(ctx, s.sql.copies, nil, read); !s.db.Dropped(err) {
 			return keys, err
 		}

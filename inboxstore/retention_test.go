@@ -1,0 +1,67 @@
+package inboxstore_test
+
+import (
+	"context"
+	"io/fs"
+	"regexp"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// sqliteWithout returns a copy of the SQLite dialect that lacks a statement.
+func sqliteWithout(t *testing.T, name string) dialect.Dialect {
+	t.Helper()
+	files, err := fs.Glob(dialect.SQLite.SQL, "*.sql")
+	require.NoError(t, err)
+	statement, copied, removed := regexp.MustCompile(`(?s)-- name: `+name+`\n.*?;\n`), fstest.MapFS{}, 0
+	for _, file := range files {
+		text, err := fs.ReadFile(dialect.SQLite.SQL, file)
+		require.NoError(t, err)
+		removed += len(statement.FindAll(text, -1))
+		copied[file] = &fstest.MapFile{Data: statement.ReplaceAll(text, nil)}
+	}
+	require.Equal(t, 1, removed)
+	d := dialect.SQLite
+	d.SQL = copied
+	return d
+}
+
+// A replay of a dead copy would repeat the handler if the purge deleted the inbox row of its message.
+func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
+	for _, missing := range []string{"copies", "list_copies"} {
+		t.Run("without "+missing, func(t *testing.T) {
+			db, ctx := open(t), t.Context()
+			require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
+			store := inboxstore.New(uow.New(uow.SQL(db), sqliteWithout(t, missing)))
+			deliver := func(id string) (outcome inbox.Outcome) {
+				require.NoError(t, store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
+					outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id})
+					return err
+				}))
+				return outcome
+			}
+			details := delivery.Details{UUID: "copy", Origin: rowformat.Origin{Broker: true, InnerID: "protected"}}
+			require.NoError(t, store.Bury(delivery.WithStoreOptions(ctx, details), inbox.Dead{Consumer: "billing", MessageID: "copy"}))
+			require.Equal(t, inbox.Fresh, deliver("protected"))
+			require.Equal(t, inbox.Fresh, deliver("expired"))
+			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = recorded_at - ?", (2 * time.Hour).Microseconds())
+			require.NoError(t, err)
+
+			_, err = store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 10)
+			require.NoError(t, err)
+			require.Equal(t, inbox.Duplicate, deliver("protected"))
+			require.Equal(t, inbox.Fresh, deliver("expired"))
+		})
+	}
+}
