@@ -1,9 +1,6 @@
 package outboxstore
 
-import (
-	"context"
-	"strings"
-)
+import "strings"
 
 // Kafka treats a nil payload as a deletion and an empty payload as a value. The payload column cannot be
 // NULL, so an outbox row without payload bytes has one of these suffixes after its JSON metadata. They are
@@ -39,28 +36,4 @@ func (r *record) exactPayload() []byte {
 		}
 	}
 	return r.payload
-}
-
-// suffixedMetadata returns the metadata that the locked dead row seq must have after edit m, or "" if the
-// row needs no suffix.
-func (s *Store) suffixedMetadata(ctx context.Context, seq int64, m Edit) (string, error) {
-	if len(m.Payload) > 0 {
-		return "", nil
-	}
-	var r record
-	err := s.runner().Each(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan scanFunc) error {
-		var skip any
-		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
-	})
-	object, suffix := cutPayloadSuffix(r.metadata)
-	if m.Payload != nil {
-		suffix = emptyPayloadSuffix
-	}
-	if err != nil || r.seq != seq || suffix == "" {
-		return "", err
-	}
-	if m.Metadata != nil {
-		object, err = encodeMetadata(m.Metadata)
-	}
-	return object + suffix, err
 }

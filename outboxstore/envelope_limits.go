@@ -47,6 +47,13 @@ type limits struct {
 
 var defaultLimits = limits{owner: "outboxstore", payload: DefaultMaxPayload, lockWait: DefaultLockWait}
 
+func (l limits) with(opts []Option) limits {
+	for _, opt := range opts {
+		opt(&l)
+	}
+	return l
+}
+
 func (l limits) validate() error {
 	var errs []error
 	if l.payload < 1 || l.payload > 256<<20 {

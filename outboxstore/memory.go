@@ -65,11 +65,8 @@ type memoryRow struct {
 // NewMemory returns an empty in-memory outbox.
 func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 	m := &Memory{
-		work: work, limits: defaultLimits, wake: newWake(),
+		work: work, limits: defaultLimits.with(opts), wake: newWake(),
 		rows: map[int64]*memoryRow{}, taken: map[identity]*memoryRow{}, firstAppends: map[uow.Conn]*memoryTx{},
-	}
-	for _, opt := range opts {
-		opt(&m.limits)
 	}
 	m.fault = errors.Join(work.Validate(), m.limits.validate())
 	return m

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// This file contains the Memory methods that package inboxstore uses. See store_queue.go.
+// This file contains the Memory methods that package inboxstore uses. See store_scope.go.
 
 // CompleteIn deletes a leased row when the transaction of ctx commits. It returns false if the
 // caller has lost the lease. Until the transaction ends, the row is locked: claims skip it, and

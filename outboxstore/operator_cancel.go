@@ -127,12 +127,16 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	return result, nil
 }
 
-func (s *Store) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
-	err = s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+func (s *Store) amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, error) {
+	return s.operator.amend(ctx, a)
+}
+
+func (o *sqlOperator) amend(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
+	err = o.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if err := tx.Require(ctx); err != nil {
 			return err
 		}
-		if result, err = s.tryAmend(ctx, tx, a); err == nil && !result.InTime {
+		if result, err = o.tryAmend(ctx, tx, a); err == nil && !result.InTime {
 			return errTooLate
 		}
 		return err
@@ -149,7 +153,7 @@ var errTooLate = errors.New("too late")
 
 // tryAmend reads the row without a lock, so that it never locks a row that a forwarder is already
 // publishing. If a claim changes the row before the update, it reads the row again.
-func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbox.ChangeResult, error) {
+func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbox.ChangeResult, error) {
 	const tries = 5
 	for try := range tries {
 		var (
@@ -160,8 +164,8 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 			mark          mark
 		)
 		statement := "find"
-		if try > 1 && tx.Has("find_latest") { // the transaction's snapshot is probably outdated
-			statement = "find_latest"
+		if try > 1 { // the transaction's snapshot is probably outdated
+			statement = o.findLatest
 		}
 		found, err := tx.Row(ctx, statement, []any{a.topic, a.id}, &seq, &state, &untried, &key, &metadata, &mark.canceled, &mark.erased)
 		if err != nil || !found {
@@ -170,7 +174,7 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 		if result, settled := a.settled(State(state), untried, mark.canceled); settled {
 			return result, nil
 		}
-		args := []any{lockTimeout(s.limits.lockWait), seq}
+		args := []any{lockTimeout(o.table.limits.lockWait), seq}
 		if !a.cancel {
 			args = append(args, timeutil.DueMicros(a.due), nilIfEmpty(redelayEncoded(value(metadata), a.due)))
 		}
@@ -179,7 +183,7 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 			return inbox.ChangeResult{}, err
 		}
 		if changed != nil {
-			return a.applied(), s.amended(ctx, tx, a, seq, key)
+			return a.applied(), o.amended(ctx, tx, a, seq, key)
 		}
 	}
 	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
@@ -187,12 +191,12 @@ func (s *Store) tryAmend(ctx context.Context, tx optional.Tx, a amendment) (inbo
 
 // amended marks a canceled row, and makes this store's forwarders notice the change after the
 // commit.
-func (s *Store) amended(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
+func (o *sqlOperator) amended(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
 	if !a.cancel {
-		return s.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{timeutil.DueMicros(a.due)})
+		return o.ordering.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{timeutil.DueMicros(a.due)})
 	}
 	if _, err := tx.Exec(ctx, "mark", seq); err != nil || key == nil {
 		return err
 	}
-	return s.afterCommit(ctx, func() { s.cursors.Enqueue([]string{*key}) })
+	return o.ordering.afterCommit(ctx, func() { o.ordering.cursors.Enqueue([]string{*key}) })
 }

@@ -41,10 +41,14 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
 	}
-	x := &eraser{store: s, feature: s.optional.erase, Erasure: e, caller: ctx}
-	err := x.run(optional.Apart(ctx, s.work))
+	return s.operator.erase(ctx, e)
+}
+
+func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	x := &eraser{operator: o, Erasure: e, caller: ctx}
+	err := x.run(optional.Apart(ctx, o.db.Work()))
 	if x.result.Canceled > 0 && !e.DryRun {
-		s.wakeEverywhere(ctx) // ordering keys may be unblocked
+		o.ordering.wakeEverywhere(ctx) // ordering keys may be unblocked
 	}
 	if err != nil {
 		return x.result, fmt.Errorf("outboxstore: erase: %w", err)
@@ -62,10 +66,9 @@ const (
 // eraser is the state of one Erase call.
 type eraser struct {
 	inbox.Erasure
-	store   *Store
-	feature *optional.Feature
-	result  inbox.EraseResult
-	caller  context.Context // may carry a transaction
+	operator *sqlOperator
+	result   inbox.EraseResult
+	caller   context.Context // may carry a transaction
 }
 
 // erasable holds the fields by which an erasure selects a row.
@@ -97,7 +100,7 @@ func countErased(result *inbox.EraseResult, rows ...erasable) {
 }
 
 func (x *eraser) run(ctx context.Context) error {
-	err := x.feature.Require(ctx)
+	err := x.operator.erasures.Require(ctx)
 	switch {
 	case err != nil:
 	case x.MessageID != "":
@@ -106,7 +109,7 @@ func (x *eraser) run(ctx context.Context) error {
 		err = x.byTenant(ctx)
 	}
 	if err == nil && !x.DryRun {
-		err = x.store.optional.errors.ForgetObsolete(ctx)
+		err = x.operator.publishErrors.ForgetObsolete(ctx)
 	}
 	if err != nil {
 		return err
@@ -129,7 +132,7 @@ func (x *eraser) byID(ctx context.Context, id string) error {
 
 // idRows returns the sequence numbers of the rows with a message ID.
 func (x *eraser) idRows(ctx context.Context, id string) ([]erasable, error) {
-	found, err := x.store.findRows(ctx, inbox.Lookup{MessageID: id})
+	found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
 	rows := make([]erasable, len(found))
 	for i, f := range found {
 		rows[i] = erasable{seq: f.Seq, id: id}
@@ -162,7 +165,7 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
 			return nil, err
 		}
-		rows, err := optional.Query(ctx, x.feature, "of_tenant", []any{after, end, x.Tenant}, func(scan sqlrun.Scan) (r erasable, err error) {
+		rows, err := optional.Query(ctx, x.operator.erasures, "of_tenant", []any{after, end, x.Tenant}, func(scan sqlrun.Scan) (r erasable, err error) {
 			err = scan(&r.seq, &r.id)
 			return r, err
 		})
@@ -179,7 +182,7 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []erasable, err error) {
 	for batch := range slices.Chunk(candidates, eraseBatch) {
 		var rows, gone []erasable
-		err := x.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			rows, gone, err = x.read(ctx, tx, batch)
 			return err
 		}, uow.ReadOnly())
@@ -198,10 +201,10 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 			erased, gone, err = x.write(ctx, tx, rows)
 			return err
 		}
-		err = x.feature.Do(ctx, write, uow.At(sql.LevelReadCommitted))
-		if work := x.store.work; work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
-			err = x.feature.Do(x.caller, write) // the lock may be the caller's, for example after a Cancel
-			gone = nil                          // outside that transaction, the rows would be found again
+		err = x.operator.erasures.Do(ctx, write, uow.At(sql.LevelReadCommitted))
+		if work := x.operator.db.Work(); work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
+			err = x.operator.erasures.Do(x.caller, write) // the lock may be the caller's, for example after a Cancel
+			gone = nil                                    // outside that transaction, the rows would be found again
 		}
 		if err != nil {
 			return nil, err
@@ -234,10 +237,10 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 
 // write locks the candidates, and erases those that are still selected.
 func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasable) (erased, gone []erasable, err error) {
-	if tx.Has("lock") {
+	if x.operator.eraseLocks {
 		list, err := encodeList(seqsOf(candidates))
 		if err == nil {
-			_, err = tx.Exec(ctx, "lock", lockTimeout(x.store.limits.lockWait), list)
+			_, err = tx.Exec(ctx, "lock", lockTimeout(x.operator.table.limits.lockWait), list)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -263,7 +266,7 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 			return nil, nil, err
 		}
 	}
-	if err := x.store.optional.errors.Forget(ctx, seqsOf(erased)); err != nil {
+	if err := x.operator.publishErrors.Forget(ctx, seqsOf(erased)); err != nil {
 		return nil, nil, err
 	}
 	return erased, gone, nil
@@ -271,7 +274,7 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 
 // scan runs a query that returns at most one row. It leaves dest unchanged if there is none.
 func (x *eraser) scan(ctx context.Context, statement string, args []any, dest ...any) error {
-	_, err := optional.Query(ctx, x.feature, statement, args, func(scan sqlrun.Scan) (struct{}, error) { return struct{}{}, scan(dest...) })
+	_, err := optional.Query(ctx, x.operator.erasures, statement, args, func(scan sqlrun.Scan) (struct{}, error) { return struct{}{}, scan(dest...) })
 	return err
 }
 
@@ -323,7 +326,7 @@ func (x *eraser) attemptsBetween(ctx context.Context, topic, first, last string)
 	var n int64
 	err := x.scan(ctx, "count_attempts", args, &n)
 	if err == nil && n > 0 && !x.DryRun {
-		err = x.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		err = x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			n, err = tx.Exec(ctx, "erase_attempts", args...)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
@@ -338,7 +341,7 @@ func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasur
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return err
 	}
-	err := (&eraser{store: s, feature: s.optional.erase, Erasure: e}).readSources(ctx, sources)
+	err := (&eraser{operator: &s.operator, Erasure: e}).readSources(ctx, sources)
 	if err != nil {
 		return fmt.Errorf("outboxstore: erase: %w", err)
 	}
@@ -347,14 +350,14 @@ func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasur
 
 // readSources reads the tenant's selected messages, so that the inbox can recognize their copies.
 func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error {
-	if err := x.feature.Require(ctx); err != nil {
+	if err := x.operator.erasures.Require(ctx); err != nil {
 		return err
 	}
 	rows, err := x.sourceRows(ctx)
 	rows = slices.DeleteFunc(rows, func(r erasable) bool { return sources[r.id] != nil })
 	for batch := range slices.Chunk(rows, eraseBatch) {
 		if err == nil {
-			err = x.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error { return x.addSources(ctx, tx, sources, batch) }, uow.ReadOnly())
+			err = x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) error { return x.addSources(ctx, tx, sources, batch) }, uow.ReadOnly())
 		}
 	}
 	return err
@@ -392,7 +395,7 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		}
 		return nil
 	})
-	if err != nil || !tx.Has("payloads") { // without payloads, the copies are reported as unverified
+	if err != nil || !x.operator.canReadPayloads { // without payloads, the copies are reported as unverified
 		return err
 	}
 	return tx.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
@@ -408,7 +411,7 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 
 func (x *eraser) newSource(id string) *erasure.Source {
 	return erasure.NewSource(id, func(ctx context.Context) (bool, error) {
-		found, err := x.store.findRows(ctx, inbox.Lookup{MessageID: id})
+		found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
 		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.Tenant != x.Tenant }), err
 	})
 }

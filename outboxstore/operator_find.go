@@ -29,15 +29,19 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 	if err := errors.Join(l.Validate(), s.Validate()); err != nil {
 		return nil, err
 	}
-	ctx = s.db.Detach(ctx)
-	if found, err = s.findRows(ctx, l); err != nil {
+	return s.operator.find(ctx, l)
+}
+
+func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
+	ctx = o.db.Detach(ctx)
+	if found, err = o.findRows(ctx, l); err != nil {
 		return nil, err
 	}
 	finished := func(f *inbox.Finding) (int64, bool) {
 		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
 	}
-	if err = applyMarks(ctx, s, found, finished, markFinding); err == nil {
-		err = s.optional.states.Explain(ctx, found)
+	if err = applyMarks(ctx, o.marks, found, finished, markFinding); err == nil {
+		err = o.states.Explain(ctx, found)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
@@ -52,9 +56,9 @@ func markFinding(f *inbox.Finding, m mark) {
 }
 
 // findRows is like Find, but does not read the marks, and uses a transaction in ctx.
-func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
-	if !s.db.Has("find_staged") {
-		return nil, fmt.Errorf("outboxstore: Find requires the file find.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
+	if !o.canFind {
+		return nil, o.errNoFile("Find", "find.sql")
 	}
 	statement, args := "find_staged", []any{l.MessageID}
 	if l.MessageID == "" {
@@ -62,16 +66,16 @@ func (s *Store) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, 
 	}
 	find := func(ctx context.Context) error {
 		found = nil
-		return s.runner().Each(ctx, statement, args, func(scan scanFunc) error {
+		return o.db.Each(ctx, statement, args, func(scan scanFunc) error {
 			f, err := scanFinding(scan)
 			found = append(found, f)
 			return err
 		})
 	}
-	if s.db.Sharing(ctx) {
+	if o.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {
-		err = s.work.Do(ctx, s.db.Borrowed(find), uow.ReadOnly(), uow.Retry(sqlrun.Retries))
+		err = o.db.Work().Do(ctx, o.db.Borrowed(find), uow.ReadOnly(), uow.Retry(sqlrun.Retries))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: find: %w", err)
@@ -141,8 +145,12 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 	if err := errors.Join(filter.prepare(), s.Validate()); err != nil {
 		return found, err
 	}
-	if !s.db.Has("refused") {
-		return found, fmt.Errorf("outboxstore: FailureGroups requires the file failures.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	return s.operator.failureGroups(ctx, filter)
+}
+
+func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found inbox.Failures, err error) {
+	if !o.canGroup {
+		return found, o.errNoFile("FailureGroups", "failures.sql")
 	}
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	rows := FailuresRead
@@ -150,10 +158,10 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 		rows = FailuresSearched
 	}
 	attempted := false // an unfinished row has been attempted
-	err = s.runner().Own(ctx, func(ctx context.Context) error {
+	err = o.db.Read(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
 		var groups fingerprint.Groups
-		err := s.runner().Each(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan scanFunc) error {
+		err := o.db.Each(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan scanFunc) error {
 			var f fingerprint.Failure
 			var text *string
 			var since storage.Time
@@ -174,9 +182,9 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 		})
 		found.Groups = groups.All()
 		return err
-	}, uow.ReadOnly())
-	if err == nil && s.queue == nil && (attempted || found.MoreFailing) {
-		found, err = s.optional.errors.AddTo(uow.Detach(ctx), found, rows, filter.selectsFailure)
+	})
+	if err == nil && o.table.isOutbox() && (attempted || found.MoreFailing) {
+		found, err = o.publishErrors.AddTo(uow.Detach(ctx), found, rows, filter.selectsFailure)
 	}
 	if err != nil {
 		return found, fmt.Errorf("outboxstore: failure groups: %w", err)
@@ -188,20 +196,4 @@ func (s *Store) FailureGroups(ctx context.Context, filter Filter) (found inbox.F
 func (f Filter) selectsFailure(failure fingerprint.Failure, now time.Time) bool {
 	return (f.Topic == "" || f.Topic == failure.Topic) && strings.Contains(failure.Error, f.Error) &&
 		(f.Group == "" || fingerprint.Matches(f.Group, failure.Error)) && (f.Age == 0 || now.Sub(failure.Last) >= f.Age)
-}
-
-// Attempts returns the errors of a message's last 10 rejections, newest first. They are kept after
-// the message is requeued, published or discarded, until [Store.Purge] deletes them.
-//
-// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3 is not applied, or
-// if the database role cannot read its tables.
-func (s *Store) Attempts(ctx context.Context, topic, messageID string) ([]inbox.Attempt, error) {
-	if err := s.validateOutbox(); err != nil {
-		return nil, err
-	}
-	attempts, err := s.optional.history.Attempts(ctx, "topic", topic, messageID)
-	if err != nil {
-		return nil, fmt.Errorf("outboxstore: read attempts: %w", err)
-	}
-	return attempts, nil
 }

@@ -96,9 +96,16 @@ var ErrNoRow = errors.New("outboxstore: row not found")
 // If filter.State is [Pending], [Leased] or [Dead], the cost of List does not depend on the number
 // of published rows.
 func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
-	rows, err := listMatching(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return s.list(ctx, f, false) })
+	if err := cmp.Or(filter.prepare(), s.Validate()); err != nil {
+		return nil, fmt.Errorf("outboxstore: list: %w", err)
+	}
+	return s.operator.list(ctx, filter)
+}
+
+func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
+	rows, err := listMatching(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return o.page(ctx, f, false) })
 	if err == nil {
-		err = s.markRows(ctx, rows)
+		err = o.markRows(ctx, rows)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: list: %w", err)
@@ -109,9 +116,16 @@ func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 // Read returns the row with sequence number seq, including its payload. It returns [ErrNoRow] if
 // there is no such row.
 func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
-	rows, err := s.list(ctx, Filter{After: seq - 1, Limit: 1}, true)
+	if err := s.Validate(); err != nil {
+		return Row{}, fmt.Errorf("outboxstore: read: %w", err)
+	}
+	return s.operator.read(ctx, seq)
+}
+
+func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
+	rows, err := o.page(ctx, Filter{After: seq - 1, Limit: 1}, true)
 	if err == nil {
-		err = s.markRows(ctx, rows)
+		err = o.markRows(ctx, rows)
 	}
 	switch {
 	case err != nil:
@@ -122,14 +136,21 @@ func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 	return rows[0], nil
 }
 
-func (s *Store) list(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
+func (o *sqlOperator) markRows(ctx context.Context, rows []Row) error {
+	return applyMarks(uow.Detach(ctx), o.marks, rows,
+		func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited },
+		func(r *Row, m mark) { r.Canceled, r.Erased = m.canceled, m.erased })
+}
+
+// page returns the rows that the database selects for f, without their marks.
+func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
 	args := f.listArgs(payload)
-	err = s.runner().Own(ctx, func(ctx context.Context) error {
+	err = o.db.Own(ctx, func(ctx context.Context) error {
 		found = nil
-		return s.runner().Each(ctx, "list", args, func(scan scanFunc) error {
+		return o.db.Each(ctx, "list", args, func(scan scanFunc) error {
 			var r record
 			var row Row
 			var state string

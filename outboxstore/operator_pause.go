@@ -27,7 +27,7 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 	if err := checkPause(s.validatePauses(), p.Name); err != nil {
 		return false, err
 	}
-	if changed, err = s.optional.pauses.Pause(ctx, p); err != nil {
+	if changed, err = s.operator.pauses.Pause(ctx, p); err != nil {
 		return false, fmt.Errorf("outboxstore: pause topic: %w", err)
 	}
 	return changed, nil
@@ -39,7 +39,7 @@ func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err err
 	if err := checkPause(s.validateOutbox(), topic); err != nil {
 		return false, err
 	}
-	if changed, err = s.optional.pauses.Resume(ctx, topic); err != nil {
+	if changed, err = s.operator.pauses.Resume(ctx, topic); err != nil {
 		return false, fmt.Errorf("outboxstore: resume topic: %w", err)
 	}
 	return changed, nil
@@ -50,7 +50,7 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	if err := s.validatePauses(); err != nil {
 		return nil, err
 	}
-	list, err := s.optional.pauses.Pauses(ctx)
+	list, err := s.operator.pauses.Pauses(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: read pauses: %w", err)
 	}
@@ -59,7 +59,7 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 
 // validatePauses also fails if the dialect cannot exclude topics from a claim.
 func (s *Store) validatePauses() error {
-	if err := s.validateOutbox(); err != nil || canFilter(s.db) {
+	if err := s.validateOutbox(); err != nil || s.queue.sql.canFilter {
 		return err
 	}
 	return fmt.Errorf("outboxstore: pausing topics requires the statements claim_topics, claimable_keys and clock, "+

@@ -32,9 +32,17 @@ type Changed struct {
 // Rows that are not dead are skipped and not counted as changed, so Requeue cannot republish a
 // published message.
 func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
-	changed, err := s.operate(ctx, "requeue", seqs)
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+	return s.operator.makeDue(ctx, "requeue", seqs)
+}
+
+// makeDue is like [sqlOperator.operate] for a statement that makes rows due. It wakes the forwarders.
+func (o *sqlOperator) makeDue(ctx context.Context, statement string, seqs []int64) (Changed, error) {
+	changed, err := o.operate(ctx, statement, seqs)
 	if changed.Changed > 0 {
-		s.wakeEverywhere(ctx)
+		o.ordering.wakeEverywhere(ctx)
 	}
 	return changed, err
 }
@@ -48,7 +56,10 @@ func (s *Store) RequeueAll(ctx context.Context, filter Filter) (Changed, error) 
 
 // Discard deletes dead rows. Rows that are not dead are skipped and not counted as changed.
 func (s *Store) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
-	return s.operate(ctx, "discard", seqs)
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+	return s.operator.operate(ctx, "discard", seqs)
 }
 
 // DiscardAll deletes one page of the dead rows that match filter. To delete all of them, call it
@@ -64,14 +75,14 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	if !s.db.Has("hasten") {
-		return Changed{}, fmt.Errorf("outboxstore: RetryNow requires the file hasten.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	return s.operator.retryNow(ctx, seqs)
+}
+
+func (o *sqlOperator) retryNow(ctx context.Context, seqs []int64) (Changed, error) {
+	if !o.canRetryNow {
+		return Changed{}, o.errNoFile("RetryNow", "hasten.sql")
 	}
-	changed, err := s.operate(ctx, "hasten", seqs)
-	if changed.Changed > 0 {
-		s.wakeEverywhere(ctx)
-	}
-	return changed, err
+	return o.makeDue(ctx, "hasten", seqs)
 }
 
 // Edit describes a change to a dead message. See [Store.Edit].
@@ -87,46 +98,72 @@ func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	changed := Changed{Asked: 1}
-	if err := errors.Join(m.Validate(), s.limits.checkEdit(m)); err != nil {
+	if err := errors.Join(m.Validate(), s.table.limits.checkEdit(m)); err != nil {
 		return Changed{}, err
 	}
-	if !s.db.Has("edit_staged") {
-		return Changed{}, fmt.Errorf("outboxstore: Edit requires the file edit.sql, which dialect %s does not have: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+	return s.operator.edit(ctx, seq, m)
+}
+
+func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
+	if !o.canEdit {
+		return Changed{}, o.errNoFile("Edit", "edit.sql")
 	}
+	changed := Changed{Asked: 1}
 	err := storage.RetryEscaped(func(text func(string) string) error {
-		return s.runner().Own(ctx, func(ctx context.Context) error {
+		return o.db.Own(ctx, func(ctx context.Context) error {
 			changed.Changed = 0
-			if dead, err := s.runner().Exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
+			if dead, err := o.db.Exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
 				return err
 			}
-			suffixed, err := s.suffixedMetadata(ctx, seq, m)
+			suffixed, err := o.suffixedMetadata(ctx, seq, m)
 			if err != nil {
 				return err
 			}
 			err = storage.EditStatements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
-				return s.runner().Exec(ctx, statement, args...)
+				return o.db.Exec(ctx, statement, args...)
 			}}.Apply(seq, m, text)
 			if err == nil && suffixed != "" {
-				_, err = s.runner().Exec(ctx, "edit_staged", seq, nil, text(suffixed))
+				_, err = o.db.Exec(ctx, "edit_staged", seq, nil, text(suffixed))
 			}
 			if err != nil {
 				return err
 			}
-			return s.runner().Each(ctx, "requeue", []any{fmt.Sprintf("[%d]", seq)}, func(scan scanFunc) error {
-				changed.Changed++
-				var fresh int64
-				return scan(&fresh)
-			})
+			requeued, err := querySeqs(ctx, o.db, "requeue", fmt.Sprintf("[%d]", seq))
+			changed.Changed = len(requeued)
+			return err
 		}, uow.At(sql.LevelReadCommitted))
 	})
 	if err != nil {
-		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", s.explainNumber(err))
+		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", o.table.explainNumber(err))
 	}
 	if changed.Changed > 0 {
-		s.wakeEverywhere(ctx)
+		o.ordering.wakeEverywhere(ctx)
 	}
 	return changed, nil
+}
+
+// suffixedMetadata returns the metadata that the locked dead row seq must have after edit m, or "" if the
+// row needs no suffix; see [payloadSuffix].
+func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (string, error) {
+	if len(m.Payload) > 0 {
+		return "", nil
+	}
+	var r record
+	err := o.db.Each(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan scanFunc) error {
+		var skip any
+		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
+	})
+	object, suffix := cutPayloadSuffix(r.metadata)
+	if m.Payload != nil {
+		suffix = emptyPayloadSuffix
+	}
+	if err != nil || r.seq != seq || suffix == "" {
+		return "", err
+	}
+	if m.Metadata != nil {
+		object, err = encodeMetadata(m.Metadata)
+	}
+	return object + suffix, err
 }
 
 // Republish queues published rows for publishing again, for example after a broker has lost them.
@@ -140,27 +177,31 @@ func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.validateOutbox(); err != nil {
 		return Changed{}, err
 	}
+	return s.operator.republish(ctx, seqs)
+}
+
+func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, error) {
 	ctx, seqs = uow.Detach(ctx), distinct(seqs)
 	total := Changed{Asked: len(seqs)}
 	for page := range slices.Chunk(seqs, MaxPage) {
 		var changed int
-		err := s.optional.cancel.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			changed, err = s.republish(ctx, tx, page)
+		err := o.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			changed, err = o.republishPage(ctx, tx, page)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			return total, fmt.Errorf("outboxstore: republish: %w", err)
 		}
 		if total.Changed += changed; changed > 0 {
-			s.wakeEverywhere(ctx)
+			o.ordering.wakeEverywhere(ctx)
 		}
 	}
 	return total, nil
 }
 
-func (s *Store) republish(ctx context.Context, tx optional.Tx, seqs []int64) (changed int, err error) {
-	if !tx.Has("lock_published") || !tx.Has("unpublish") {
-		return 0, fmt.Errorf("dialect %s lacks lock_published or unpublish; copy outbox_cancel.sql from a built-in dialect: %w", s.work.Dialect().Name, errors.ErrUnsupported)
+func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []int64) (changed int, err error) {
+	if !o.canRepublish {
+		return 0, fmt.Errorf("dialect %s lacks lock_published or unpublish; copy outbox_cancel.sql from a built-in dialect: %w", o.db.Work().Dialect().Name, errors.ErrUnsupported)
 	}
 	if err := tx.Require(ctx); err != nil {
 		return 0, err
@@ -178,12 +219,7 @@ func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published
 	if err != nil {
 		return nil, err
 	}
-	err = tx.Each(ctx, "lock_published", []any{list}, func(scan sqlrun.Scan) error {
-		var seq int64
-		err := scan(&seq)
-		published = append(published, seq)
-		return err
-	})
+	published, err = querySeqs(ctx, tx.Runner, "lock_published", list)
 	if err != nil {
 		return nil, err
 	}
@@ -199,10 +235,7 @@ func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published
 }
 
 // operate runs a statement on the given rows, in one transaction per [MaxPage] rows.
-func (s *Store) operate(ctx context.Context, statement string, seqs []int64) (Changed, error) {
-	if err := s.Validate(); err != nil {
-		return Changed{}, err
-	}
+func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	seqs = distinct(seqs)
 	total := Changed{Asked: len(seqs)}
 	for page := range slices.Chunk(seqs, MaxPage) {
@@ -210,19 +243,15 @@ func (s *Store) operate(ctx context.Context, statement string, seqs []int64) (Ch
 		if err != nil {
 			return total, err
 		}
-		changed := 0
-		err = s.runner().Own(ctx, func(ctx context.Context) error {
-			changed = 0
-			return s.runner().Each(ctx, statement, []any{list}, func(scan scanFunc) error {
-				changed++
-				var seq int64
-				return scan(&seq)
-			})
+		var changed []int64
+		err = o.db.Own(ctx, func(ctx context.Context) (err error) {
+			changed, err = querySeqs(ctx, o.db, statement, list)
+			return err
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			return total, fmt.Errorf("outboxstore: %s: %w", statement, s.explainNumber(err))
+			return total, fmt.Errorf("outboxstore: %s: %w", statement, o.table.explainNumber(err))
 		}
-		total.Changed += changed
+		total.Changed += len(changed)
 	}
 	return total, nil
 }

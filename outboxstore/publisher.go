@@ -57,8 +57,10 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 // the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
 	all := envelopes(topic, messages, nil)
-	if o := s.outputOf(ctx); o != nil {
-		return o.add(ctx, all)
+	if c, ok := ctx.(*output.Context); ok && c.Shared.Outbox == any(s) && s.Validate() == nil {
+		if o := s.dedup.outputOf(c); o != nil {
+			return o.add(ctx, all)
+		}
 	}
 	return stage(ctx, s, all)
 }

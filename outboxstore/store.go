@@ -4,19 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/optional"
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/purge"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -31,20 +23,17 @@ import (
 // FailureGroups, Stats, Requeue, RetryNow, Edit and Discard. A [Forwarder] calls Claim, Complete,
 // Release, Renew and Reject.
 type Store struct {
-	work    *uow.UnitOfWork
-	db      *sqlrun.Runner
-	limits  limits
-	fault   error
-	wake    wake
-	cursors cursor.Set
-	queue   *string // the name of the inbox queue within its table; nil for the outbox
+	table sqlTable
+	fault error
 
-	optional optionalFeatures
-	purgeSQL *sqlrun.Runner // nil in an inbox queue
-	purges   purge.Series
+	dedup     sqlDedup
+	queue     sqlQueue
+	retries   sqlRetries
+	ordering  sqlOrdering
+	operator  sqlOperator
+	retention sqlRetention
+
 	handle
-
-	tableChecks sync.Map // schema name to tableCheck
 }
 
 type handle = storeapi.OutboxHandle
@@ -52,26 +41,25 @@ type handle = storeapi.OutboxHandle
 // New returns an outbox in the database of work. It does not connect to the database. Invalid
 // arguments are reported by [Store.Validate], by router.New and on first use.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
-	s := &Store{work: work, limits: defaultLimits, wake: newWake(), optional: newOptionalFeatures(work)}
-	s.purgeSQL = sqlrun.New(work, purge.File)
+	db := sqlrun.New(work, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
+	table := newSQLTable(db, defaultLimits.with(opts), nil)
+	s := newStore(table, chooseQueueStatements(&table), newOptionalTables(work), table.validate())
 	s.handle = storeapi.Outbox{PurgeLag: s.purgeLag, Erase: &erasure.Outbox{Store: s, ReadSources: s.readSources}}.Handle()
-	return s.load(opts, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
+	return s
 }
 
-// load applies the options and loads the SQL statements from the dialect's files.
-func (s *Store) load(opts []Option, files ...string) *Store {
-	for _, opt := range opts {
-		opt(&s.limits)
-	}
-	s.db = sqlrun.New(s.work, files...)
-	if s.fault = s.work.Validate(); s.fault != nil {
-		return s
-	}
-	err := s.db.Err()
-	if err != nil && s.queue == nil && s.work.Dialect().Name == "memory" {
-		err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
-	}
-	s.fault = errors.Join(s.limits.validate(), err)
+// newStore connects the components. Each uses only those that are built before it.
+//
+// The inbox may call [Store.Scope] for every message. The components are therefore values, their
+// constructors allocate nothing for an inbox queue, and all scopes share queueSQL.
+func newStore(table sqlTable, queueSQL *queueStatements, extra optionalTables, fault error) *Store {
+	s := &Store{table: table, fault: fault}
+	s.ordering = newSQLOrdering(&s.table)
+	s.dedup = newSQLDedup(&s.table, &s.ordering, extra)
+	s.queue = sqlQueue{db: table.db, sql: queueSQL, table: &s.table, cursors: &s.ordering.cursors}
+	s.retries = sqlRetries{queue: &s.queue, unclassified: extra.unclassified, history: extra.history}
+	s.operator = newSQLOperator(&s.table, &s.ordering, extra)
+	s.retention = newSQLRetention(&s.table, extra)
 	return s
 }
 
@@ -80,7 +68,7 @@ func (s *Store) Validate() error {
 	switch {
 	case s == nil:
 		return errors.New("outboxstore: the store is nil; pass outboxstore.New(work)")
-	case s.wake == nil:
+	case s.ordering.wake == nil:
 		return errors.New("outboxstore: the store is a zero value; create it with outboxstore.New(work)")
 	}
 	return s.fault
@@ -88,10 +76,10 @@ func (s *Store) Validate() error {
 
 // UnitOfWork returns the unit of work that the store was created with.
 func (s *Store) UnitOfWork() *uow.UnitOfWork {
-	if s == nil {
+	if s == nil || s.table.db == nil {
 		return nil
 	}
-	return s.work
+	return s.table.db.Work()
 }
 
 // Wake returns a channel that is signaled when rows may have become due, such as after Requeue or
@@ -102,7 +90,7 @@ func (s *Store) Wake() <-chan struct{} {
 	if s == nil {
 		return nil
 	}
-	return s.wake
+	return s.ordering.wake
 }
 
 // Check verifies that the database has the schema version, tables and columns that this release
@@ -111,7 +99,8 @@ func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	if err := s.work.CheckSchema(ctx, s.db.Text("version"), s.db.Text("probe")); err != nil {
+	db := s.table.db
+	if err := db.Work().CheckSchema(ctx, db.Text("version"), db.Text("probe")); err != nil {
 		return fmt.Errorf("outboxstore: %w", err)
 	}
 	return nil
@@ -119,75 +108,10 @@ func (s *Store) Check(ctx context.Context) error {
 
 type scanFunc = sqlrows.Scan
 
-const (
-	// settleTimeout is the timeout for a write that ignores the cancellation of the caller's
-	// context.
-	settleTimeout = 10 * time.Second
-)
-
-// settle runs fn in a new transaction and ignores the cancellation of ctx. It is used to record
-// publish results, which must be written even during shutdown. A message whose publication is not
-// recorded is published again, and a lease that is not released blocks its row until it expires.
-// Canceling abort, which may be nil, ends the write.
-func (s *Store) settle(ctx, abort context.Context, fn func(ctx context.Context) error, opts ...uow.Option) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
-	defer cancel()
-	if abort != nil {
-		defer context.AfterFunc(abort, cancel)()
-	}
-	err := s.runner().Own(ctx, fn, opts...)
-	if err != nil && abort != nil && abort.Err() != nil {
-		return errShutdownTimeout // callers would mistake context.Canceled for a clean shutdown
-	}
-	return err
-}
-
-var errShutdownTimeout = errors.New("the database did not respond before the forwarder's shutdown deadline")
-
-// optionalFeatures holds the features that need the tables of migration 3, 7 or 8. Its fields are nil in
-// an inbox queue.
-type optionalFeatures struct {
-	history *activity.History
-	states  *msgstate.Reader
-
-	pauses  *pauses.Table
-	cancel  *optional.Feature
-	erase   *optional.Feature
-	sweeper *optional.Sweeper
-
-	unclassified        *optional.Feature
-	unclassifiedSweeper *optional.Sweeper
-	errors              *activity.PublishErrors
-}
-
-func newOptionalFeatures(work *uow.UnitOfWork) optionalFeatures {
-	return optionalFeatures{
-		history: activity.NewHistory(work, optional.Outbox),
-		states:  msgstate.NewReader(work, optional.Outbox),
-
-		pauses:  pauses.NewTable(work, optional.Outbox),
-		cancel:  optional.New(work, "outbox_cancel.sql"),
-		erase:   optional.New(work, "outbox_erase.sql"),
-		sweeper: new(optional.Sweeper),
-
-		unclassified:        optional.New(work, "outbox_unclassified.sql"),
-		unclassifiedSweeper: new(optional.Sweeper),
-		errors:              activity.NewPublishErrors(work),
-	}
-}
-
 // validateOutbox is like Validate, but also fails for an inbox queue.
 func (s *Store) validateOutbox() error {
-	if err := s.Validate(); err != nil || s.queue == nil {
+	if err := s.Validate(); err != nil || s.table.isOutbox() {
 		return err
 	}
 	return fmt.Errorf("outboxstore: %w for an inbox queue; call the method of the inbox store", errors.ErrUnsupported)
-}
-
-// runner returns the store's runner. For an invalid store, it returns a runner whose statements fail.
-func (s *Store) runner() *sqlrun.Runner {
-	if err := s.Validate(); err != nil {
-		return sqlrun.Failed(err)
-	}
-	return s.db
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -40,9 +41,10 @@ type QueueConfig struct {
 //
 // Deprecated: NewQueue is internal plumbing. It keeps working, but applications should not use it.
 func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
-	s := &Store{work: work, limits: defaultLimits, wake: newWake(), queue: &cfg.Scope}
-	s.limits.owner = cfg.Package
-	return s.load(opts, cfg.Statements)
+	limits := defaultLimits
+	limits.owner = cfg.Package
+	table := newSQLTable(sqlrun.New(work, cfg.Statements), limits.with(opts), &cfg.Scope)
+	return newStore(table, chooseQueueStatements(&table), optionalTables{}, table.validate())
 }
 
 // Scope returns a Store for the named queue in the same table. Within a queue, a message is
@@ -53,36 +55,27 @@ func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 //
 // Deprecated: Scope is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) Scope(name string) *Store {
-	if err := s.Validate(); err != nil {
-		return &Store{work: s.UnitOfWork(), fault: err, wake: newWake(), queue: &name}
+	fault := s.Validate()
+	if s == nil || s.table.db == nil {
+		s = &Store{table: sqlTable{db: sqlrun.Failed(fault)}}
+	} else if fault == nil && s.table.isOutbox() {
+		fault = errNoQueues
 	}
-	scoped := &Store{work: s.work, db: s.db, limits: s.limits, wake: newWake(), queue: &name}
-	if s.queue == nil {
-		scoped.fault = errNoQueues
-	}
-	return scoped
+	table := s.table
+	table.scope = &name
+	return newStore(table, s.queue.sql, optionalTables{}, fault)
 }
 
 var errNoQueues = errors.New("outboxstore: Scope is not supported on an outbox; use the store that outboxstore.New returned, without calling Scope")
-
-// scoped returns a statement's arguments, with the queue name appended if s is an inbox queue.
-func (s *Store) scoped(args ...any) []any {
-	if s.queue == nil {
-		return args
-	}
-	return append(args, *s.queue)
-}
 
 // WakeUp wakes this store's forwarders and makes their next claim search all due times. Call it
 // after making rows due without Append.
 //
 // Deprecated: WakeUp is internal plumbing. It keeps working, but applications should not use it.
 func (s *Store) WakeUp() {
-	if s == nil {
-		return
+	if s != nil {
+		s.ordering.restart()
 	}
-	s.cursors.Restart()
-	s.wake.signal()
 }
 
 // Deliver passes a row's message to a handler and waits for the result.
@@ -124,5 +117,5 @@ func (s *Store) CheckEnvelopes(envelopes ...Envelope) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.limits.check(withDelays(context.Background(), envelopes))
+	return s.table.limits.check(withDelays(context.Background(), envelopes))
 }

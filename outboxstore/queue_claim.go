@@ -9,10 +9,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -100,18 +100,22 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err != nil {
 		return nil, err
 	}
+	rows, err := s.queue.claim(ctx, request, filter, opts)
+	s.retries.readUnclassified(ctx, rows)
+	return rows, err
+}
+
+func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter storage.TopicFilter, opts storage.Options) ([]Claimed, error) {
 	if opts.FormerFilter != nil {
-		s.cursors.Forget(*opts.FormerFilter, filter)
+		q.cursors.Forget(*opts.FormerFilter, filter)
 	}
 	if !filter.All() {
-		rows, err := s.claimTopics(ctx, request, filter)
-		s.readUnclassified(ctx, rows)
-		return rows, err
+		return q.claimTopics(ctx, request, filter)
 	}
-	scan := s.cursors.OfTopic(opts.Topic)
-	c := &claim{store: s, room: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
+	scan := q.cursors.OfTopic(opts.Topic)
+	c := &claim{queue: q, room: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
 	if err := c.run(ctx); err != nil {
-		s.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
+		q.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
 		if len(c.rows) == 0 {
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
 		}
@@ -123,7 +127,6 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 			opts.Expired(c.rows[i].Lease.Seq, expired > 1)
 		}
 	}
-	s.readUnclassified(ctx, c.rows)
 	return c.rows, nil
 }
 
@@ -220,7 +223,7 @@ func (r *ClaimRequest) filledBy(rows []Claimed) bool {
 // It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
 // cheaply. If most keys are not due, it finds them by due time instead.
 type claim struct {
-	store *Store
+	queue *sqlQueue
 	room  ClaimRequest // the limits that remain
 	topic string       // see [storage.Options]
 	scan  *cursor.Scan
@@ -233,7 +236,7 @@ type claim struct {
 func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
 
 func (c *claim) run(ctx context.Context) error {
-	if !c.pos.Keyed && c.store.claimsKeyless() {
+	if !c.pos.Keyed && c.queue.sql.keyless.name != sqlrun.Skip {
 		if complete, err := c.claimKeyless(ctx); err != nil || complete {
 			return err
 		}
@@ -272,7 +275,7 @@ func (c *claim) run(ctx context.Context) error {
 // If an unfinished row has a key, it leases nothing and reports false. The scan then stops using
 // that statement.
 func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
-	claimed, keyed, _, err := c.lease(ctx, "claim_keyless", c.pos)
+	claimed, keyed, _, err := c.lease(ctx, c.queue.sql.keyless, c.pos)
 	if err != nil {
 		return false, err
 	}
@@ -287,11 +290,11 @@ func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
 // claimNextKeys leases rows without an ordering key, and those of the keys after the cursor. It
 // returns the key at which the scan stopped, or "" if the scan reached the last key.
 func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
-	claimed, stopped, oldest, err := c.lease(ctx, c.store.claimStatement(), c.pos)
+	claimed, stopped, oldest, err := c.lease(ctx, c.queue.sql.nextKeys, c.pos)
 	if err != nil {
 		return "", err
 	}
-	if c.store.work.Dialect().Name == dialect.SQLite.Name && !c.filled() {
+	if c.queue.db.Work().Dialect().Name == dialect.SQLite.Name && !c.filled() {
 		stopped = "" // on SQLite, such a claim has scanned every key
 	}
 	rows := cursorRows(claimed)
@@ -307,8 +310,8 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 	pos := c.pos
 	pos.KeysFrom = cursor.NoKeyMark
-	claimed, more, _, err := c.lease(ctx, "claim_due_keys", pos)
-	if c.store.db.Dropped(err) {
+	claimed, more, _, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
+	if c.queue.db.Dropped(err) {
 		more = "+"
 	} else if err != nil {
 		return false, err
@@ -319,34 +322,32 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 
 // lease runs a claim statement in a transaction of its own, and adds its rows to c. It also returns
 // the statement's first and last columns.
-func (c *claim) lease(ctx context.Context, statement string, pos cursor.Position) (claimed []Claimed, stopped string, oldest int64, err error) {
-	s, receipt := c.store, rand.Text()
+func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.Position) (claimed []Claimed, stopped string, oldest int64, err error) {
+	q, receipt := c.queue, rand.Text()
 	var last sql.NullInt64
-	err = s.runner().OwnPlain(ctx, func(ctx context.Context) (err error) {
+	err = q.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
 		claimed, stopped = nil, ""
 		var row claimedRow
 		dest := row.dest()
-		if s.queue != nil && strings.Contains(s.db.Text(statement), "AS lease_expired") { // custom dialects can lack the column
+		if statement.expired {
 			dest = append(dest, &row.expired)
 		}
-		if s.claimStatement() == "claim_marked" {
+		if q.sql.marked {
 			dest = append(dest, &last)
 		}
-		if needed := s.db.Has("before_claim"); needed {
-			if err := s.runner().Each(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
+		if err := q.prepareClaim(ctx); err != nil {
+			return err
+		}
+		if q.sql.dueKeys.name != sqlrun.Skip {
+			if c.byDueTime, err = q.db.Indexed(ctx); err != nil {
 				return err
 			}
 		}
-		if s.db.Has("claim_due_keys") {
-			if c.byDueTime, err = s.db.Indexed(ctx); err != nil {
-				return err
-			}
-		}
-		if statement == "claim_due_keys" && !c.byDueTime { // the indexes were dropped
+		if statement == q.sql.dueKeys && !c.byDueTime { // the indexes were dropped
 			stopped = "+"
 			return nil
 		}
-		return s.runner().Each(ctx, statement, c.args(pos, receipt), func(scan scanFunc) error {
+		return q.db.Each(ctx, statement.name, c.args(pos, receipt), func(scan scanFunc) error {
 			if err := scan(dest...); err != nil {
 				return err
 			}
@@ -375,33 +376,26 @@ func (c *claim) lease(ctx context.Context, statement string, pos cursor.Position
 	return claimed, stopped, last.Int64, nil
 }
 
-// claimStatement returns the name of the dialect's claim statement.
-func (s *Store) claimStatement() string {
-	for _, name := range []string{"claim_marked", "claim_bounded"} {
-		if s.db.Has(name) {
-			return name
-		}
+// prepareClaim must precede the other statements of a claim's transaction.
+func (q *sqlQueue) prepareClaim(ctx context.Context) error {
+	if !q.sql.beforeClaim {
+		return nil
 	}
-	return "claim" // a dialect copied from an earlier release
-}
-
-// claimsKeyless reports whether the dialect can run claim_keyless, which takes the arguments of claim_marked.
-func (s *Store) claimsKeyless() bool {
-	return s.db.Has("claim_keyless") && s.claimStatement() == "claim_marked"
+	return q.db.Each(ctx, "before_claim", nil, func(scanFunc) error { return nil })
 }
 
 // args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
 func (c *claim) args(pos cursor.Position, receipt string) []any {
-	s, request := c.store, c.room
+	q, request := c.queue, c.room
 	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full}
-	if s.claimStatement() == "claim" {
-		return s.scoped(args...)
+	if !q.sql.bounded {
+		return q.table.scoped(args...)
 	}
 	args = append(args, request.MaxBytes)
-	if s.queue != nil {
-		args = append(args, *s.queue, c.topic)
+	if !q.table.isOutbox() {
+		args = append(args, *q.table.scope, c.topic)
 	}
-	if s.claimStatement() == "claim_marked" {
+	if q.sql.marked {
 		args = append(args, pos.KeysFrom)
 	}
 	return args

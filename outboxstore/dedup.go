@@ -7,9 +7,27 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"sync"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
+
+// sqlDedup appends messages, and detects duplicates and conflicts.
+type sqlDedup struct {
+	db       *sqlrun.Runner
+	sql      dedupStatements
+	table    *sqlTable
+	ordering *sqlOrdering
+	marks    *optional.Feature // nil in an inbox queue
+
+	tableChecks sync.Map // schema name to tableCheck
+}
+
+func newSQLDedup(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlDedup {
+	return sqlDedup{db: table.db, sql: chooseDedupStatements(table), table: table, ordering: ordering, marks: extra.marks}
+}
 
 // Outcome indicates whether an appended envelope was inserted or was a duplicate.
 type Outcome int
@@ -76,37 +94,41 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	if _, err := s.work.Conn(ctx); err != nil {
+	return s.dedup.append(ctx, envelopes)
+}
+
+func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, error) {
+	if _, err := d.db.Work().Conn(ctx); err != nil {
 		return nil, err
 	}
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := s.limits.check(envelopes); err != nil || len(envelopes) == 0 {
+	if err := d.table.limits.check(envelopes); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}
-	b := newBatch(envelopes, s.queue == nil)
+	b := newBatch(envelopes, d.table.isOutbox())
 	open := b.firsts
 	for try := 0; len(open) > 0; try++ {
 		if try == appendTries {
-			return nil, s.explainConflicts(ctx)
+			return nil, d.explainConflicts(ctx)
 		}
-		collided, err := s.insert(ctx, b, open)
+		collided, err := d.insert(ctx, b, open)
 		if err != nil {
-			return nil, fmt.Errorf("outboxstore: append: %w", s.explainNumber(err))
+			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainNumber(err))
 		}
 		b.collided = b.collided || len(collided) > 0
 		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
 		// rolled back, the next iteration inserts the envelope again.
-		open, err = s.find(ctx, b, collided)
+		open, err = d.find(ctx, b, collided)
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: read duplicate rows: %w", err)
 		}
 	}
 	b.repeat()
 	duplicate := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
-	if err := applyMarks(ctx, s, b.results, duplicate, (*Result).applyMark); err != nil {
+	if err := applyMarks(ctx, d.marks, b.results, duplicate, (*Result).applyMark); err != nil {
 		return nil, fmt.Errorf("outboxstore: append: %w", err)
 	}
-	if err := s.wakeAfterCommit(ctx, b.envelopes, b.due, s.rewindKeys(b.results)); err != nil {
+	if err := d.ordering.wakeAfterCommit(ctx, b.envelopes, b.due, d.ordering.rewindKeys(b.results)); err != nil {
 		return nil, err
 	}
 	return b.results, nil
@@ -121,8 +143,8 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	err = s.work.Join(ctx, tx, func(ctx context.Context) error {
-		results, err = s.Append(ctx, envelopes...)
+	err = s.UnitOfWork().Join(ctx, tx, func(ctx context.Context) error {
+		results, err = s.dedup.append(ctx, envelopes)
 		return err
 	})
 	return results, err
@@ -132,8 +154,11 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 // If it returns a nil error, the rows are committed. It retries after a serialization failure or a
 // deadlock.
 func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
-	err = s.runner().OwnPlain(ctx, func(ctx context.Context) error {
-		results, err = s.Append(ctx, envelopes...)
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	err = s.table.db.OwnPlain(ctx, func(ctx context.Context) error {
+		results, err = s.dedup.append(ctx, envelopes)
 		return err
 	})
 	if err != nil {
@@ -215,23 +240,22 @@ func (b *batch) identities(i int) []identity {
 // On databases with concurrent writers, rows are inserted in deduplication key order to avoid
 // deadlocks. Their sequence numbers still follow the caller's order: if the rows need several
 // statements, insert reserves all the numbers first.
-func (s *Store) insert(ctx context.Context, b *batch, slots []int) (collided []int, err error) {
+func (d *sqlDedup) insert(ctx context.Context, b *batch, slots []int) (collided []int, err error) {
 	rows, err := b.encode(ctx, slots)
 	if err != nil {
 		return nil, err
 	}
-	concurrent := s.db.Has("reserve")
-	if concurrent {
+	if d.sql.concurrent {
 		slices.SortFunc(rows, func(x, y wireRow) int { return compare(b.identities(slots[x.N]), b.identities(slots[y.N])) })
 	}
 	chunks := splitChunks(rows)
-	if concurrent && len(chunks) > 1 {
-		if err := s.number(ctx, rows); err != nil {
+	if d.sql.concurrent && len(chunks) > 1 {
+		if err := d.number(ctx, rows); err != nil {
 			return nil, err
 		}
 	}
 	for _, chunk := range chunks {
-		if err := s.insertChunk(ctx, b, chunk); err != nil {
+		if err := d.insertChunk(ctx, b, chunk); err != nil {
 			return nil, err
 		}
 	}
@@ -280,14 +304,8 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 }
 
 // number reserves sequence numbers and assigns them to rows in the caller's order.
-func (s *Store) number(ctx context.Context, rows []wireRow) error {
-	var numbers []int64
-	err := s.runner().Each(ctx, "reserve", []any{len(rows)}, func(scan scanFunc) error {
-		var seq int64
-		err := scan(&seq)
-		numbers = append(numbers, seq)
-		return err
-	})
+func (d *sqlDedup) number(ctx context.Context, rows []wireRow) error {
+	numbers, err := querySeqs(ctx, d.db, "reserve", len(rows))
 	if err != nil {
 		return err
 	}
@@ -302,16 +320,20 @@ func (s *Store) number(ctx context.Context, rows []wireRow) error {
 }
 
 // insertChunk inserts rows with one statement and records the results of the new rows.
-func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error {
-	statement, args, payloads, err := s.insertStatement(rows)
+func (d *sqlDedup) insertChunk(ctx context.Context, b *batch, rows []wireRow) error {
+	encode := d.sql.insertMany
+	if len(rows) == 1 && rows[0].Seq == nil {
+		encode = d.sql.insertOne
+	}
+	statement, args, payloads, err := encode(d.table, lockTimeout(d.table.limits.lockWait), rows)
 	if err != nil {
 		return err
 	}
 	// A message that is added to the durable inbox also needs a deduplication record in
 	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
 	// statement inserts those records first.
-	if needed := s.db.Has("ledger"); needed {
-		if err := s.runner().Each(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
+	if d.sql.ledger {
+		if err := d.db.Each(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
 			return err
 		}
 	}
@@ -319,37 +341,13 @@ func (s *Store) insertChunk(ctx context.Context, b *batch, rows []wireRow) error
 		// The payloads come last, because a further argument could make the driver copy its buffer.
 		args = append(args, payloads)
 	}
-	return s.runner().Each(ctx, statement, args, func(scan scanFunc) error {
+	return d.db.Each(ctx, statement, args, func(scan scanFunc) error {
 		var fresh, restored *string
 		if err := scan(&fresh, &restored); err != nil || fresh == nil {
 			return err
 		}
 		return b.enqueued(*fresh)
 	})
-}
-
-// insertStatement returns the name and arguments of the statement that inserts rows. payloads is an
-// additional last argument. It is nil if args contain the payloads in hexadecimal.
-//
-// A hexadecimal statement takes precedence over its binary variant, because a custom dialect may have added it to
-// a built-in file.
-func (s *Store) insertStatement(rows []wireRow) (statement string, args []any, payloads []byte, err error) {
-	bound, r := lockTimeout(s.limits.lockWait), &rows[0]
-	single := len(rows) == 1 && r.Seq == nil
-	switch {
-	case single && s.db.Has("append_one"):
-		return "append_one", s.scoped(bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload), r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil, nil
-	case single && s.db.Has("append_one_binary"):
-		args = make([]any, 0, 13) // with room for the queue name and the payload
-		args = append(args, bound, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Metadata, r.Type, r.Source, r.Occurred, r.Due)
-		return "append_one_binary", s.scoped(args...), joinPayloads(rows), nil
-	case !s.db.Has("append"):
-		payloads = joinPayloads(rows)
-		list, err := encodeList(rows)
-		return "append_binary", s.scoped(bound, list), payloads, err
-	}
-	list, err := encodeHexList(rows)
-	return "append", s.scoped(bound, list), nil, err
 }
 
 func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
@@ -385,7 +383,7 @@ func (b *batch) open(slots []int) []int {
 
 // find reads the existing rows that the envelopes at the indexes in collided conflicted with, and
 // records those envelopes as duplicates. It returns the indexes for which no row was found.
-func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int, err error) {
+func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []int, err error) {
 	for part := range slices.Chunk(collided, chunkRows) {
 		wanted := make([]wireIdentity, len(part))
 		for n, i := range part {
@@ -396,12 +394,12 @@ func (s *Store) find(ctx context.Context, b *batch, collided []int) (open []int,
 		if err != nil {
 			return nil, err
 		}
-		if needed := s.db.Has("before_find"); needed {
-			if err := s.runner().Each(ctx, "before_find", s.scoped(list), func(scanFunc) error { return nil }); err != nil {
+		if d.sql.beforeFind {
+			if err := d.db.Each(ctx, "before_find", d.table.scoped(list), func(scanFunc) error { return nil }); err != nil {
 				return nil, err
 			}
 		}
-		err = s.runner().Each(ctx, "find", s.scoped(list), func(scan scanFunc) error {
+		err = d.db.Each(ctx, "find", d.table.scoped(list), func(scan scanFunc) error {
 			var i int
 			var r record
 			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
@@ -436,46 +434,18 @@ func (b *batch) repeat() {
 	}
 }
 
-// explainNumber adds a remedy to a primary key violation during an append. Such a violation means
-// that the table's sequence issues numbers that are already in use. A duplicate message cannot be
-// the cause, because the insert skips duplicates without an error.
-func (s *Store) explainNumber(err error) error {
-	const uniqueViolation = "23505"
-	var server interface{ SQLState() string }
-	numbered := s.db.Has("behind")
-	// Check the constraint name too, because the violation could come from another table that a
-	// trigger writes to.
-	if numbered && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
-		strings.Contains(err.Error(), s.work.Dialect().Names().Rewrite(s.table()+"_pkey")) {
-		return fmt.Errorf("%w; %w", s.errStaleSequence(), err)
-	}
-	return err
-}
-
 // explainConflicts returns the error for an append that repeatedly conflicted with rows that it could not
 // find. It checks whether the cause is a sequence that issues numbers already in use.
-func (s *Store) explainConflicts(ctx context.Context) error {
-	if numbered := s.db.Has("behind"); !numbered {
+func (d *sqlDedup) explainConflicts(ctx context.Context) error {
+	if !d.table.sequenced {
 		return errVanishing
 	}
 	var behind *bool
-	if err := s.runner().Each(ctx, "behind", nil, func(scan scanFunc) error { return scan(&behind) }); err != nil {
+	if err := d.db.Each(ctx, "behind", nil, func(scan scanFunc) error { return scan(&behind) }); err != nil {
 		return fmt.Errorf("%w: %w", errVanishing, err)
 	}
 	if behind != nil && *behind {
-		return fmt.Errorf("outboxstore: append: %w", s.errStaleSequence())
+		return fmt.Errorf("outboxstore: append: %w", d.table.errStaleSequence())
 	}
 	return errVanishing
-}
-
-func (s *Store) table() string {
-	if s.queue != nil {
-		return "inbox_stored"
-	}
-	return "outbox_messages"
-}
-
-func (s *Store) errStaleSequence() error {
-	table := s.work.Dialect().Names().Rewrite(s.table())
-	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
 }

@@ -10,15 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-func canFilter(db *sqlrun.Runner) bool {
-	return db.Has("claim_topics", "clock") && (db.Has("claimable_keys") || db.Has("claimable_keys_marked"))
-}
 
 // claimTopics is [Store.Claim] for a forwarder with a topic filter. See [cursor.FilterScan] for how it
 // avoids reading the excluded rows in every claim.
@@ -27,14 +22,14 @@ func canFilter(db *sqlrun.Runner) bool {
 // reads excluded rows with an ordering key while at least 1,000 selected ones are due. On SQLite, a
 // search holds the write lock. Rows from other processes or joined transactions, scheduled rows,
 // retries and expired leases can wait for the next search.
-func (s *Store) claimTopics(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
-	if !canFilter(s.db) {
+func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter storage.TopicFilter) ([]Claimed, error) {
+	if !q.sql.canFilter {
 		return nil, errDialectCannotFilter
 	}
-	scan := s.cursors.OfFilter(filter)
+	scan := q.cursors.OfFilter(filter)
 	for range cursor.MaxSegments {
 		c := &topicClaim{filter: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
-		err := s.runner().OwnPlain(ctx, func(ctx context.Context) error { return s.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
+		err := q.db.OwnPlain(ctx, func(ctx context.Context) error { return q.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			scan.Restart() // the claim has consumed queued keys
 			return nil, fmt.Errorf("outboxstore: claim: %w", err)
@@ -57,16 +52,14 @@ type topicClaim struct {
 }
 
 // runTopicClaim runs the statements of c in the transaction of ctx, and stores their results in c.
-func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
+func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
 	p, r := c.pos, &c.result
 	r.Found, c.claimed = nil, nil // the transaction may be retried
-	if s.db.Has("before_claim") {
-		if err := s.runner().Each(ctx, "before_claim", nil, func(scanFunc) error { return nil }); err != nil {
-			return err
-		}
+	if err := q.prepareClaim(ctx); err != nil {
+		return err
 	}
 	if p.Full {
-		if err := s.runner().Each(ctx, "clock", nil, func(scan scanFunc) error { return scan(&r.Clock) }); err != nil {
+		if err := q.db.Each(ctx, "clock", nil, func(scan scanFunc) error { return scan(&r.Clock) }); err != nil {
 			return err
 		}
 	}
@@ -74,11 +67,11 @@ func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topi
 		var key *string
 		var oldest sql.NullInt64
 		statement, args, dest := "claimable_keys", []any{c.filter, p.AfterKey, cursor.MaxKeys}, []any{&key}
-		if r.CanMark = s.db.Has("claimable_keys_marked"); r.CanMark {
+		if r.CanMark = q.sql.markedSearch; r.CanMark {
 			statement, args, dest = "claimable_keys_marked", append(args, p.KeysFrom), append(dest, &oldest)
 		}
 		start := time.Now()
-		err := s.runner().Each(ctx, statement, args, func(scan scanFunc) error {
+		err := q.db.Each(ctx, statement, args, func(scan scanFunc) error {
 			err := scan(dest...)
 			if key != nil {
 				r.Found = append(r.Found, *key)
@@ -100,7 +93,7 @@ func (s *Store) runTopicClaim(ctx context.Context, request ClaimRequest, c *topi
 	receipt, start := rand.Text(), time.Now()
 	var row claimedRow
 	dest := row.dest()
-	err := s.runner().Each(ctx, "claim_topics", []any{
+	err := q.db.Each(ctx, "claim_topics", []any{
 		request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
 		string(list), len(keys) + 1, p.From, p.Full, request.MaxBytes, c.filter,
 	}, func(scan scanFunc) error {

@@ -6,15 +6,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 )
 
 func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
-	store, now := &Store{wake: newWake()}, time.Now()
+	store, now := newStore(sqlTable{db: sqlrun.New(nil)}, nil, newOptionalTables(nil), nil), time.Now()
 	orders, mail := storage.OnlyTopics("orders"), storage.OnlyTopics("mail")
 	for _, filter := range []storage.TopicFilter{orders, mail} {
-		scan := store.cursors.OfFilter(filter)
+		scan := store.ordering.cursors.OfFilter(filter)
 		scan.Finish(scan.Next(now), cursor.FilterResult{Clock: now.UnixMicro()}, now)
 	}
 
@@ -22,6 +23,6 @@ func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
 	_, err := store.Release(storage.WithOptions(t.Context(), storage.Options{Filter: orders}), nil)
 	require.NoError(t, err)
 
-	require.True(t, store.cursors.OfFilter(orders).Next(now).Full, "the released topic")
-	require.False(t, store.cursors.OfFilter(mail).Next(now).Full, "an unrelated topic")
+	require.True(t, store.ordering.cursors.OfFilter(orders).Next(now).Full, "the released topic")
+	require.False(t, store.ordering.cursors.OfFilter(mail).Next(now).Full, "an unrelated topic")
 }

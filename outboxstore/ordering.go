@@ -6,8 +6,26 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
+
+// sqlOrdering records where claims resume. When rows or ordering keys become claimable, it rewinds
+// those cursors and wakes the forwarders. The claim statements enforce the order within a key.
+type sqlOrdering struct {
+	work    *uow.UnitOfWork
+	name    string // of the queue, in notifications
+	wake    wake
+	cursors cursor.Set
+}
+
+func newSQLOrdering(table *sqlTable) sqlOrdering {
+	name := notify.Outbox
+	if !table.isOutbox() {
+		name = *table.scope
+	}
+	return sqlOrdering{work: table.db.Work(), name: name, wake: newWake()}
+}
 
 // wake is a notification channel that buffers at most one signal.
 type wake chan struct{}
@@ -25,46 +43,45 @@ func (w wake) signal() {
 //
 // A joined transaction has no commit hook, so rewind is never called. Forwarders then find the rows
 // through repeated notifications, or by polling.
-func (s *Store) afterCommit(ctx context.Context, rewind func()) error {
-	err := s.work.AfterEnd(ctx, func(committed bool) {
+func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
+	err := o.work.AfterEnd(ctx, func(committed bool) {
 		if committed {
 			rewind()
-			s.wake.signal()
-			notify.Of(s.work).AnnounceUnlessLocal(ctx, s.queueName(), s.wake)
+			o.wake.signal()
+			notify.Of(o.work).AnnounceUnlessLocal(ctx, o.name, o.wake)
 		}
 	})
 	if errors.Is(err, uow.ErrJoined) {
-		notify.Of(s.work).AnnounceUncommitted(ctx, s.queueName())
+		notify.Of(o.work).AnnounceUncommitted(ctx, o.name)
 		return nil
 	}
 	return err
 }
 
-// wakeEverywhere wakes the forwarders in this process and in others. Call it after an operator's
-// change has committed.
-func (s *Store) wakeEverywhere(ctx context.Context) {
-	s.WakeUp()
-	notify.Of(s.work).AnnounceUnlessLocal(ctx, s.queueName(), s.wake)
+// restart wakes this store's forwarders, and makes their next claim search all due times.
+func (o *sqlOrdering) restart() {
+	o.cursors.Restart()
+	o.wake.signal()
 }
 
-func (s *Store) queueName() string {
-	if s.queue == nil {
-		return notify.Outbox
-	}
-	return *s.queue
+// wakeEverywhere wakes the forwarders in this process and in others. Call it after an operator's
+// change has committed.
+func (o *sqlOrdering) wakeEverywhere(ctx context.Context) {
+	o.restart()
+	notify.Of(o.work).AnnounceUnlessLocal(ctx, o.name, o.wake)
 }
 
 // wakeAfterCommit wakes this store's forwarders after the transaction commits. It also rewinds the
 // claim scan to the earliest time in due, the due times of the new rows, so that the next claim
 // does not skip a backdated row. updates run before the wake-up.
-func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
+func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due []int64, updates ...func()) error {
 	if len(due) == 0 {
 		return nil
 	}
 	earliest := slices.Min(due)
-	updates = append(s.rewindFiltered(envelopes, earliest), updates...)
-	return s.afterCommit(ctx, func() {
-		s.cursors.Rewind(earliest)
+	updates = append(o.rewindFiltered(envelopes, earliest), updates...)
+	return o.afterCommit(ctx, func() {
+		o.cursors.Rewind(earliest)
 		for _, update := range updates {
 			update()
 		}
@@ -73,20 +90,20 @@ func (s *Store) wakeAfterCommit(ctx context.Context, envelopes []Envelope, due [
 
 // rewindKeys returns a function that makes the next claims find the new rows that have an ordering
 // key. Call it after the commit.
-func (s *Store) rewindKeys(results []Result) func() {
+func (o *sqlOrdering) rewindKeys(results []Result) func() {
 	isNew := func(r Result) bool { return r.Outcome == Enqueued && r.Envelope.OrderingKey != "" }
 	first := slices.IndexFunc(results, isNew) // sequence numbers follow the order of the envelopes
 	if first < 0 {
 		return func() {}
 	}
 	seq := results[first].Seq
-	return func() { s.cursors.RewindKeys(seq) }
+	return func() { o.cursors.RewindKeys(seq) }
 }
 
 // rewindFiltered returns the functions that make filtered claims find the appended envelopes. Call
 // them after the commit. earliest is their earliest due time.
-func (s *Store) rewindFiltered(envelopes []Envelope, earliest int64) (updates []func()) {
-	for _, scan := range s.cursors.Filtered() {
+func (o *sqlOrdering) rewindFiltered(envelopes []Envelope, earliest int64) (updates []func()) {
+	for _, scan := range o.cursors.Filtered() {
 		var keys []string
 		unkeyed := false
 		for i := range envelopes {

@@ -10,7 +10,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // StatsLimit is the number of rows at which [Store.Stats] stops counting, which keeps its cost
@@ -31,9 +30,16 @@ type Stats struct {
 // Stats returns the number of unpublished rows in each state, and the age of the backlog. It runs
 // in a separate, read-only transaction.
 func (s *Store) Stats(ctx context.Context) (Stats, error) {
+	if err := s.Validate(); err != nil {
+		return Stats{}, fmt.Errorf("outboxstore: stats: %w", err)
+	}
+	return s.queue.stats(ctx)
+}
+
+func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
-	err := s.runner().Own(ctx, func(ctx context.Context) error {
-		return s.runner().Each(ctx, "stats", s.scoped(StatsLimit), func(scan scanFunc) error {
+	err := q.db.Read(ctx, func(ctx context.Context) error {
+		return q.db.Each(ctx, "stats", q.table.scoped(StatsLimit), func(scan scanFunc) error {
 			var age *int64
 			if err := scan(&stats.Pending, &stats.Leased, &stats.Dead, &age); err != nil {
 				return err
@@ -43,7 +49,7 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 			}
 			return nil
 		})
-	}, uow.ReadOnly())
+	})
 	if err != nil {
 		return Stats{}, fmt.Errorf("outboxstore: stats: %w", err)
 	}
@@ -62,7 +68,7 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 // Until stop is called, Observe also saves the activity counts that the console shows, as
 // [Forwarder.Run] does. It writes them every 10 seconds if there are any.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
-	defer s.recordActivityUntil(&stop)
+	defer activity.Accompany(s.UnitOfWork(), &stop)
 	return observe(provider, s.Stats, s)
 }
 
@@ -83,6 +89,3 @@ func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, 
 	})
 	return func() { stopDepth(); stopPaused() }
 }
-
-// recordActivityUntil records this process's activity counts until *stop is called.
-func (s *Store) recordActivityUntil(stop *func()) { activity.Accompany(s.UnitOfWork(), stop) }

@@ -20,7 +20,7 @@ import (
 // a savepoint. Instead, Flush detects the operations that should have come after a buffered
 // message, and fails.
 type sharedOutput struct {
-	store *Store
+	dedup *sqlDedup
 	tx    context.Context
 
 	bytes  int
@@ -55,36 +55,34 @@ func noteAmendment(a amendment) {
 
 // outputOf returns the buffer for the messages that are staged with ctx. It returns nil if they must
 // be inserted immediately.
-func (s *Store) outputOf(ctx context.Context) *sharedOutput {
-	c, ok := ctx.(*output.Context)
-	if !ok || c.Shared.Outbox != any(s) || s.Validate() != nil || s.queue != nil ||
-		!s.db.Has("last_number") || !s.db.Has("reserve") || !s.db.Has("unmodified") {
+func (d *sqlDedup) outputOf(ctx *output.Context) *sharedOutput {
+	if !d.sql.canBuffer {
 		return nil
 	}
-	tx := c.Shared.Transaction
+	tx := ctx.Shared.Transaction
 	// A later handler may change search_path, which must not affect the choice of the table.
-	schema := s.outboxSchema(ctx)
-	if schema == "" || schema != s.outboxSchema(tx) {
+	schema := d.outboxSchema(ctx)
+	if schema == "" || schema != d.outboxSchema(tx) {
 		return nil
 	}
-	if o, ok := c.Shared.Buffer.(*sharedOutput); ok {
+	if o, ok := ctx.Shared.Buffer.(*sharedOutput); ok {
 		return o
 	}
-	unmodified, err := s.unmodified(ctx, schema)
+	unmodified, err := d.unmodified(ctx, schema)
 	if err == nil && !unmodified {
 		return nil
 	}
 	// Flush reports a failed check, because an insert without the buffer would not need one.
-	o := &sharedOutput{store: s, tx: uow.Attach(withoutValues{tx}, tx), err: err}
-	if s.work.AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }) != nil {
+	o := &sharedOutput{dedup: d, tx: uow.Attach(withoutValues{tx}, tx), err: err}
+	if d.db.Work().AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }) != nil {
 		return nil
 	}
 	sharedOutputs.Store(o, nil)
-	c.Shared.Buffer = o
+	ctx.Shared.Buffer = o
 	return o
 }
 
-// tableCheck is a cached result of [Store.unmodified].
+// tableCheck is a cached result of [sqlDedup.unmodified].
 type tableCheck struct {
 	unmodified bool
 	until      time.Time
@@ -95,30 +93,30 @@ const tableCheckValid = time.Second
 
 // unmodified reports whether the outbox table in schema is as the migrations created it. Otherwise an
 // insert may depend on transaction settings, such as SET LOCAL, which a later handler can change.
-func (s *Store) unmodified(ctx context.Context, schema string) (bool, error) {
-	cached, _ := s.tableChecks.Load(schema)
+func (d *sqlDedup) unmodified(ctx context.Context, schema string) (bool, error) {
+	cached, _ := d.tableChecks.Load(schema)
 	if check, ok := cached.(tableCheck); ok && time.Now().Before(check.until) {
 		return check.unmodified, nil
 	}
 	check := tableCheck{until: time.Now().Add(tableCheckValid)}
-	if err := s.runner().Each(ctx, "unmodified", nil, func(scan scanFunc) error { return scan(&check.unmodified) }); err != nil {
+	if err := d.db.Each(ctx, "unmodified", nil, func(scan scanFunc) error { return scan(&check.unmodified) }); err != nil {
 		return false, err
 	}
-	s.tableChecks.Store(schema, check)
+	d.tableChecks.Store(schema, check)
 	return check.unmodified, nil
 }
 
 // outboxSchema returns the schema that qualifies the outbox table in the transaction of ctx. It
 // returns "" if the name is unqualified, or if there is no transaction.
-func (s *Store) outboxSchema(ctx context.Context) string {
-	conn, err := s.work.StoreConn(ctx)
+func (d *sqlDedup) outboxSchema(ctx context.Context) string {
+	conn, err := d.db.Work().StoreConn(ctx)
 	if err != nil {
 		return ""
 	}
 	if pinned, ok := conn.(output.Pinned); ok {
 		return pinned.OutboxSchema()
 	}
-	return s.work.Dialect().Names().Schema
+	return d.db.Work().Dialect().Names().Schema
 }
 
 // withoutValues hides the values of a shared transaction's context. The trace, the correlation ID
@@ -130,12 +128,12 @@ func (withoutValues) Value(any) any { return nil }
 // add validates the envelopes of one handler, and buffers copies of them with their final metadata.
 func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := o.store.limits.check(envelopes); err != nil {
+	if err := o.dedup.table.limits.check(envelopes); err != nil {
 		return err
 	}
 	var err error
 	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" }) {
-		err = o.store.runner().Each(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
+		err = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
 	}
 	for _, e := range envelopes {
 		o.bytes += len(e.Message.Payload)
@@ -177,7 +175,7 @@ func (o *sharedOutput) Flush() error {
 	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
 	if marker != 0 {
 		var last int64
-		if err := o.store.runner().Each(o.tx, "last_number", nil, func(scan scanFunc) error { return scan(&last) }); err != nil {
+		if err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan scanFunc) error { return scan(&last) }); err != nil {
 			return fmt.Errorf("outboxstore: append: %w", err)
 		}
 		if last != marker {
@@ -185,7 +183,7 @@ func (o *sharedOutput) Flush() error {
 		}
 	}
 	// The original of a duplicate may come from a later handler, which should have had the duplicate.
-	results, err := o.store.Append(o.tx, envelopes...)
+	results, err := o.dedup.append(o.tx, envelopes)
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Outcome != Enqueued }) {
 		return errOutputDuplicate
 	}

@@ -1,0 +1,233 @@
+package outboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Lease identifies a leased row and the claim that leased it.
+type Lease struct {
+	// Seq is the row's sequence number.
+	Seq int64
+	// Receipt is the lease token, an opaque value that is new for every claim. Do not log it.
+	Receipt string
+}
+
+// String describes the row without the lease token.
+func (l Lease) String() string { return fmt.Sprintf("outbox row %d", l.Seq) }
+
+// GoString returns the same text as String, so that %#v does not print the lease token.
+func (l Lease) GoString() string { return l.String() }
+
+// Release describes a lease to end with [Store.Release].
+type Release struct {
+	Lease Lease
+	// Delay is the time until the row is due again. If it is 0, the row keeps its due time and
+	// therefore its position in the claim order.
+	Delay time.Duration
+}
+
+type wireLease struct {
+	Seq     int64  `json:"seq"`
+	Receipt string `json:"receipt"`
+	Delay   int64  `json:"delay,omitempty"`
+	Error   string `json:"error,omitempty"`
+	Allowed int    `json:"allowed,omitempty"`
+	Unused  int    `json:"unused,omitempty"`
+	Held    bool   `json:"held"`
+
+	unclassified bool
+}
+
+// Complete marks leased rows as published and returns the number of rows changed. If keep is true,
+// the rows are retained until they are purged, so that duplicates are still detected. Otherwise
+// they are deleted.
+//
+// The following rules apply to Complete, [Store.Release], [Store.Renew] and [Store.Reject]:
+//
+//   - They update, in one transaction, only the rows whose lease token still matches.
+//   - They return a [*LeaseLostError] that lists any other rows.
+//   - They ignore the cancellation of ctx, and time out after 10 seconds.
+func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, error) {
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+	ctx, opts := storage.TakeOptions(ctx)
+	return s.queue.complete(ctx, opts, leases, keep)
+}
+
+func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []Lease, keep bool) (int, error) {
+	statement := q.sql.complete
+	if !keep {
+		statement = q.sql.remove
+	}
+	c, list := leaseChange{op: "complete", statement: statement.name}, plain(leases)
+	if statement.byClaim {
+		return q.change(ctx, opts, c, list, byClaim(leases))
+	}
+	return q.change(ctx, opts, c, list, list)
+}
+
+// Release ends leases without counting a rejection, so that the rows can be claimed again. It
+// returns the number of rows changed. See [Store.Complete] for the handling of lost leases.
+func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+	ctx, opts := storage.TakeOptions(ctx)
+	return s.queue.release(ctx, opts, releases)
+}
+
+func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases []Release) (int, error) {
+	list := make([]wireLease, len(releases))
+	for i, r := range releases {
+		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(opts)}
+	}
+	n, err := q.change(ctx, opts, leaseChange{op: "release", statement: "release"}, list, list)
+	q.cursors.Released(opts.Filter) // released rows may be due before the scan position
+	return n, err
+}
+
+// unusedClaims returns the number that a release subtracts from a row's attempts.
+func unusedClaims(opts storage.Options) int {
+	if opts.Unclaim {
+		return 1
+	}
+	return 0
+}
+
+// Renew sets the leases to expire after the duration lease, measured from now on the database
+// clock. It returns the number of rows changed. See [Store.Complete] for the handling of lost
+// leases.
+func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) (int, error) {
+	if lease < time.Millisecond {
+		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
+	}
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+	ctx, opts := storage.TakeOptions(ctx)
+	return s.queue.renew(ctx, opts, leases, lease)
+}
+
+func (q *sqlQueue) renew(ctx context.Context, opts storage.Options, leases []Lease, lease time.Duration) (int, error) {
+	list := plain(leases)
+	return q.change(ctx, opts, leaseChange{op: "renew", statement: "renew"}, list, list, lease.Microseconds())
+}
+
+// leaseChange is an operation on leased rows.
+type leaseChange struct {
+	op        string // see [LeaseLostError.Op]
+	statement string
+	// after, if not nil, runs after the statement, in its transaction.
+	after func(ctx context.Context, list []wireLease, changed []int64) error
+}
+
+// change runs a statement that completes, releases, renews or rejects the leased rows in list, and
+// returns the number of rows changed. sent is the statement's JSON argument: the same leases, in
+// the form that the statement expects.
+func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, sent any, more ...any) (int, error) {
+	if len(list) == 0 {
+		return 0, nil
+	}
+	text, err := encodeList(sent)
+	if err != nil {
+		return 0, fmt.Errorf("outboxstore: %s: %w", c.op, err)
+	}
+	var changed []int64
+	err = q.settle(ctx, opts.Abort, func(ctx context.Context) error {
+		changed = make([]int64, 0, len(list))
+		var seq int64
+		dest := []any{&seq}
+		err := q.db.Each(ctx, c.statement, append([]any{text}, more...), func(scan scanFunc) error {
+			err := scan(dest...)
+			changed = append(changed, seq)
+			return err
+		})
+		if err != nil || c.after == nil {
+			return err
+		}
+		return c.after(ctx, list, changed)
+	})
+	if err != nil {
+		return 0, fmt.Errorf("outboxstore: %s: %w", c.op, err)
+	}
+	q.cursors.Enqueue(opts.EndedKeys)
+	return len(changed), lost(c.op, list, changed)
+}
+
+// settleTimeout is the timeout for a write that ignores the cancellation of the caller's context.
+const settleTimeout = 10 * time.Second
+
+// settle runs fn in a new transaction and ignores the cancellation of ctx. It is used to record
+// publish results, which must be written even during shutdown. A message whose publication is not
+// recorded is published again, and a lease that is not released blocks its row until it expires.
+// Canceling abort, which may be nil, ends the write.
+func (q *sqlQueue) settle(ctx, abort context.Context, fn func(ctx context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
+	defer cancel()
+	if abort != nil {
+		defer context.AfterFunc(abort, cancel)()
+	}
+	err := q.db.Own(ctx, fn, uow.At(sql.LevelReadCommitted))
+	if err != nil && abort != nil && abort.Err() != nil {
+		return errShutdownTimeout // callers would mistake context.Canceled for a clean shutdown
+	}
+	return err
+}
+
+var errShutdownTimeout = errors.New("the database did not respond before the forwarder's shutdown deadline")
+
+func lost(op string, list []wireLease, changed []int64) error {
+	if len(changed) == len(list) {
+		return nil
+	}
+	known := make(map[int64]bool, len(changed))
+	for _, seq := range changed {
+		known[seq] = true
+	}
+	e := &LeaseLostError{Op: op, Asked: len(list)}
+	for _, l := range list {
+		if !known[l.Seq] {
+			e.Lost = append(e.Lost, Lease{Seq: l.Seq, Receipt: l.Receipt})
+		}
+	}
+	if len(e.Lost) == 0 {
+		return nil
+	}
+	return e
+}
+
+func plain(leases []Lease) []wireLease {
+	list := make([]wireLease, len(leases))
+	for i, l := range leases {
+		list[i] = wireLease{Seq: l.Seq, Receipt: l.Receipt}
+	}
+	return list
+}
+
+// wireClaim is the JSON form of rows that share a lease token. Complete runs for every message, and
+// the database parses this form twice as fast as one JSON object per row.
+type wireClaim struct {
+	Receipt string  `json:"receipt"`
+	Seqs    []int64 `json:"seqs"`
+}
+
+func byClaim(leases []Lease) (claims []wireClaim) {
+	at := map[string]int{}
+	for _, l := range leases {
+		i, known := at[l.Receipt]
+		if !known {
+			i = len(claims)
+			at[l.Receipt], claims = i, append(claims, wireClaim{Receipt: l.Receipt})
+		}
+		claims[i].Seqs = append(claims[i].Seqs, l.Seq)
+	}
+	return claims
+}

@@ -1,0 +1,171 @@
+package outboxstore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+)
+
+// sqlRetention deletes expired rows, and the records that refer to them.
+type sqlRetention struct {
+	db          *sqlrun.Runner
+	purgeSQL    *sqlrun.Runner
+	extra       optionalTables
+	resumes     bool // a chunk starts at a cursor; false for an older dialect, or a custom purge statement
+	numberTable bool // see [sqlRetention.purgeNumbers]
+
+	series                            purge.Series
+	marksSweeper, unclassifiedSweeper optional.Sweeper
+}
+
+func newSQLRetention(table *sqlTable, extra optionalTables) sqlRetention {
+	purgeSQL := table.db // an inbox queue has no statements of purge.sql
+	if table.isOutbox() {
+		purgeSQL = sqlrun.New(table.db.Work(), purge.File)
+	}
+	return sqlRetention{db: table.db, purgeSQL: purgeSQL, extra: extra, resumes: purgeSQL.Has("delete_outbox"), numberTable: table.db.Has("purge_numbers")}
+}
+
+// PurgePolicy sets the retention of published and dead rows for [Store.Purge]. Ages are measured on
+// the database clock. The zero value deletes no messages. This differs from the router's Retention,
+// where 0 selects a default.
+type PurgePolicy struct {
+	// Forwarded is the retention of published rows. If it is 0 or negative, they are kept
+	// indefinitely. Duplicates of a published message are detected only while its row is retained.
+	Forwarded time.Duration
+	// Dead is the retention of dead rows. If it is 0 or negative, the rows are kept indefinitely.
+	Dead time.Duration
+	// Chunk is the maximum number of published rows, and separately of dead rows, that one call
+	// deletes. If it is 0 or negative, it defaults to 1,000.
+	Chunk int
+}
+
+func (p PurgePolicy) kinds() []purgeKind {
+	return []purgeKind{{Forwarded, p.Forwarded}, {Dead, p.Dead}}
+}
+
+func (p PurgePolicy) chunk() int {
+	if p.Chunk <= 0 {
+		return 1000
+	}
+	return p.Chunk
+}
+
+type purgeKind struct {
+	state State
+	age   time.Duration
+}
+
+// Purge deletes published and dead rows whose retention has expired, and returns the number
+// deleted. One call deletes at most policy.Chunk rows of each state, in separate transactions. To
+// delete all expired rows, call it repeatedly until it returns less than the chunk size.
+//
+// Each of these calls continues where the previous one ended, so use the same Store for all of them.
+// The last call also deletes the rows that earlier calls had to skip.
+//
+// Canceled rows have the retention of published rows.
+//
+// Purge also deletes activity counts after 7 days, and the errors of failed attempts after the
+// retention of dead messages, or after 30 days if that is indefinite. The result omits these rows.
+//
+// Several processes can purge concurrently. Each skips the rows that another has locked.
+func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+	return s.retention.purge(ctx, policy)
+}
+
+func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
+	if err := r.purgeNumbers(ctx, policy.chunk()); err != nil {
+		return 0, fmt.Errorf("outboxstore: purge sequence numbers: %w", err)
+	}
+	total, err := r.series.Purge(ctx, r.purgeKinds(policy), policy.chunk())
+	if err != nil {
+		return total, fmt.Errorf("outboxstore: %w", err)
+	}
+	if r.extra == (optionalTables{}) { // an inbox queue
+		return total, nil
+	}
+	return total, r.purgeOptional(ctx, policy, total < int64(policy.chunk()))
+}
+
+// purgeOptional deletes the next page of records whose rows are gone. last is true for the last call of
+// a series of purges. Only that call deletes expired activity counts and attempt errors.
+func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, last bool) error {
+	if err := r.marksSweeper.Sweep(ctx, r.extra.marks, policy.chunk(), last); err != nil {
+		return fmt.Errorf("outboxstore: purge marks: %w", err)
+	}
+	if err := r.unclassifiedSweeper.Sweep(ctx, r.extra.unclassified, policy.chunk(), last); err != nil {
+		return fmt.Errorf("outboxstore: purge counts of unclassified errors: %w", err)
+	}
+	if err := r.extra.publishErrors.Purge(ctx, policy.chunk(), last); err != nil {
+		return fmt.Errorf("outboxstore: purge publish errors: %w", err)
+	}
+	if !last {
+		return nil
+	}
+	if err := r.extra.history.Purge(ctx, policy.Dead, policy.chunk()); err != nil {
+		return fmt.Errorf("outboxstore: purge history: %w", err)
+	}
+	return nil
+}
+
+func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
+	for _, kind := range policy.kinds() {
+		state := string(kind.state)
+		kinds = append(kinds, purge.Kind{
+			Name: state, Age: kind.age, Oldest: "oldest_outbox", Args: []any{state},
+			Delete: func(ctx context.Context, c *purge.Chunk) (int64, error) { return r.purgeChunk(ctx, c, state) },
+		})
+	}
+	return kinds
+}
+
+// purgeChunk deletes expired rows in the given state, in a separate transaction.
+func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state string) (deleted int64, err error) {
+	err = r.db.Own(ctx, func(ctx context.Context) (err error) {
+		if r.resumes {
+			deleted, err = c.Delete(ctx, r.purgeSQL, "delete_outbox", c.From.Seq, state)
+		} else {
+			deleted, err = r.db.Exec(ctx, "purge", state, c.Age.Microseconds(), c.Limit)
+		}
+		return err
+	})
+	return deleted, err
+}
+
+// purgeLag returns how far the oldest deletable row is past its retention.
+func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+	return s.retention.lag(ctx, keep)
+}
+
+func (r *sqlRetention) lag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
+	err = r.db.Read(ctx, func(ctx context.Context) (err error) {
+		lag, err = r.series.Lag(ctx, r.purgeSQL, r.purgeKinds(PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}))
+		return err
+	})
+	return lag, err
+}
+
+// purgeNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL).
+// That table gains a row with each append, so it must be purged regardless of the retention policy.
+func (r *sqlRetention) purgeNumbers(ctx context.Context, chunk int) error {
+	for deleted := int64(chunk); r.numberTable && deleted >= int64(chunk); {
+		err := r.db.Own(ctx, func(ctx context.Context) (err error) {
+			deleted, err = r.db.Exec(ctx, "purge_numbers", chunk)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,179 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// sqlRetries records rejections, after which a row is retried or dead.
+type sqlRetries struct {
+	queue *sqlQueue
+
+	// These are nil in an inbox queue, because the inbox store records its failures.
+	unclassified *optional.Feature
+	history      *activity.History
+}
+
+// MaxErrorLength is the length, in bytes, at which a row's stored error text is truncated.
+const MaxErrorLength = 2048
+
+// Rejection describes a rejection to record with [Store.Reject].
+type Rejection struct {
+	Lease Lease
+	// Error is the reason for the rejection. It is converted to valid UTF-8 and truncated at
+	// [MaxErrorLength] bytes.
+	Error string
+	// Delay is the time until the row is due again.
+	Delay time.Duration
+	// Allowed is the number of rejections at which the row becomes dead. Values below 1 are treated
+	// as 1.
+	Allowed int
+	// Hold keeps the row leased until the lease expires, unless this rejection makes the row dead.
+	// The forwarder sets it after a publisher panic, so that the row does not immediately crash
+	// another process too.
+	Hold bool
+
+	unclassified bool // the error is exempt from the default limit of 5
+}
+
+// Reject records a rejection for each row and returns the number of rows changed. A row that
+// reaches its Allowed number of rejections becomes dead. Any other row is retried after its Delay,
+// or after its lease expires if Hold is set. See [Store.Complete] for the handling of lost leases.
+func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int, err error) {
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+	ctx, opts := storage.TakeOptions(ctx)
+	return s.retries.reject(ctx, opts, rejections)
+}
+
+func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejections []Rejection) (changed int, err error) {
+	list := rejected(rejections)
+	err = storage.RetryEscaped(func(text func(string) string) (err error) {
+		for i := range list {
+			list[i].Error = text(list[i].Error)
+		}
+		changed, err = r.queue.change(ctx, opts, leaseChange{op: "reject", statement: "reject", after: r.record}, list, list)
+		return err
+	})
+	return changed, err
+}
+
+func rejected(rejections []Rejection) []wireLease {
+	list := make([]wireLease, len(rejections))
+	for i, r := range rejections {
+		list[i] = wireLease{
+			Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()),
+			Error: inbox.Clean(r.Error, MaxErrorLength), Allowed: max(1, r.Allowed), Held: r.Hold, unclassified: r.unclassified,
+		}
+		if list[i].Error == "" {
+			list[i].Error = "rejected" // a dead row must have a nonempty error
+		}
+	}
+	return list
+}
+
+// record updates the counts and the history of the rows that the transaction of ctx has rejected.
+func (r *sqlRetries) record(ctx context.Context, list []wireLease, rejected []int64) error {
+	if r.history == nil || len(rejected) == 0 {
+		return nil
+	}
+	if err := r.countUnclassified(ctx, list, rejected); err != nil {
+		return err
+	}
+	return r.history.RecordRejections(ctx, rejected)
+}
+
+// Attempts returns the errors of a message's last 10 rejections, newest first. They are kept after
+// the message is requeued, published or discarded, until [Store.Purge] deletes them.
+//
+// Attempts returns an error that matches [errors.ErrUnsupported] if migration 3 is not applied, or
+// if the database role cannot read its tables.
+func (s *Store) Attempts(ctx context.Context, topic, messageID string) ([]inbox.Attempt, error) {
+	if err := s.validateOutbox(); err != nil {
+		return nil, err
+	}
+	attempts, err := s.retries.history.Attempts(ctx, "topic", topic, messageID)
+	if err != nil {
+		return nil, fmt.Errorf("outboxstore: read attempts: %w", err)
+	}
+	return attempts, nil
+}
+
+// A row counts all of its rejections. The table of migration 7 records how many of them were
+// unclassified errors, which the forwarder exempts from the default limit of 5. If the table or its
+// privileges are missing, nothing is exempt.
+
+// maxAssumedUnclassified limits how many rejections are exempt after a failed read of the counts. A row
+// therefore becomes dead even if every read fails.
+const maxAssumedUnclassified = 1000
+
+// unclassifiedTimeout limits how long claimed rows wait for their counts.
+const unclassifiedTimeout = 2 * time.Second
+
+// readUnclassified adds the counts to claimed rows. It runs no query unless a row has failed before.
+func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
+	if r.unclassified == nil {
+		return
+	}
+	var failed []int64
+	for i := range claimed {
+		if claimed[i].Rejections > 0 {
+			failed = append(failed, claimed[i].Lease.Seq)
+		}
+	}
+	if len(failed) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(uow.Detach(ctx), unclassifiedTimeout)
+	defer cancel()
+	list, _ := encodeList(failed) // cannot fail for integers
+	counts := map[int64]int{}
+	_, err := optional.Query(ctx, r.unclassified, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
+		var n int
+		err = scan(&seq, &n)
+		counts[seq] = n
+		return seq, err
+	})
+	for i := range claimed {
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+			claimed[i].unclassified = min(claimed[i].Rejections, maxAssumedUnclassified)
+		} else if n := counts[claimed[i].Lease.Seq]; n <= claimed[i].Rejections { // a higher count predates a reset of the row
+			claimed[i].unclassified = n
+		}
+	}
+}
+
+// countUnclassified updates the counts of the rows that the transaction of ctx has rejected. It
+// fails only if the database has rolled back that transaction.
+func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, rejected []int64) error {
+	unclassified := make(map[int64]bool, len(list))
+	for _, l := range list {
+		unclassified[l.Seq] = l.unclassified
+	}
+	var seqs []int64
+	for _, seq := range rejected {
+		if unclassified[seq] {
+			seqs = append(seqs, seq)
+		}
+	}
+	err := r.unclassified.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		if err := execList(ctx, tx, "reset", rejected); err != nil {
+			return err
+		}
+		return execList(ctx, tx, "add", seqs)
+	})
+	if errors.Is(err, uow.ErrRollbackOnly) {
+		return err
+	}
+	return nil
+}

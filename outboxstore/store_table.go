@@ -1,0 +1,114 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// sqlTable describes the rows on which the components of a [Store] work: the outbox, or one queue of
+// the inbox.
+type sqlTable struct {
+	db        *sqlrun.Runner
+	limits    limits
+	scope     *string // the name of the inbox queue within its table; nil for the outbox
+	sequenced bool    // the table has a sequence that can fall behind its rows
+}
+
+func newSQLTable(db *sqlrun.Runner, limits limits, scope *string) sqlTable {
+	return sqlTable{db: db, limits: limits, scope: scope, sequenced: db.Has("behind")}
+}
+
+func (t *sqlTable) validate() error {
+	if err := t.db.Work().Validate(); err != nil {
+		return err
+	}
+	err := t.db.Err()
+	if err != nil && t.isOutbox() && t.db.Work().Dialect().Name == "memory" {
+		err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
+	}
+	return errors.Join(t.limits.validate(), err)
+}
+
+func (t *sqlTable) isOutbox() bool { return t.scope == nil }
+
+func (t *sqlTable) name() string {
+	if t.scope != nil {
+		return "inbox_stored"
+	}
+	return "outbox_messages"
+}
+
+// scoped returns a statement's arguments, with the queue name appended if t is an inbox queue.
+func (t *sqlTable) scoped(args ...any) []any {
+	if t.scope == nil {
+		return args
+	}
+	return append(args, *t.scope)
+}
+
+// explainNumber adds a remedy to a primary key violation during an append. Such a violation means
+// that the table's sequence issues numbers that are already in use. A duplicate message cannot be
+// the cause, because the insert skips duplicates without an error.
+func (t *sqlTable) explainNumber(err error) error {
+	const uniqueViolation = "23505"
+	var server interface{ SQLState() string }
+	// Check the constraint name too, because the violation could come from another table that a
+	// trigger writes to.
+	if t.sequenced && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
+		strings.Contains(err.Error(), t.db.Work().Dialect().Names().Rewrite(t.name()+"_pkey")) {
+		return fmt.Errorf("%w; %w", t.errStaleSequence(), err)
+	}
+	return err
+}
+
+func (t *sqlTable) errStaleSequence() error {
+	table := t.db.Work().Dialect().Names().Rewrite(t.name())
+	return fmt.Errorf("the sequence of %[1]s is behind the table's rows, which can happen after logical replication; as the table's owner, run: SELECT setval(pg_get_serial_sequence('%[1]s', 'seq'), (SELECT max(seq) FROM %[1]s))", table)
+}
+
+// optionalTables holds the tables of migrations 3, 7 and 8 that several components use. A database may
+// lack them. The fields are nil in an inbox queue.
+type optionalTables struct {
+	marks         *optional.Feature // of canceled and erased rows
+	unclassified  *optional.Feature
+	history       *activity.History
+	publishErrors *activity.PublishErrors
+}
+
+func newOptionalTables(work *uow.UnitOfWork) optionalTables {
+	return optionalTables{
+		marks:         optional.New(work, "outbox_cancel.sql"),
+		unclassified:  optional.New(work, "outbox_unclassified.sql"),
+		history:       activity.NewHistory(work, optional.Outbox),
+		publishErrors: activity.NewPublishErrors(work),
+	}
+}
+
+// execList runs a statement whose first argument is a list of sequence numbers, unless the list is
+// empty.
+func execList(ctx context.Context, tx optional.Tx, statement string, seqs []int64, more ...any) error {
+	list, err := encodeList(seqs)
+	if err != nil || len(seqs) == 0 {
+		return err
+	}
+	_, err = tx.Exec(ctx, statement, append([]any{list}, more...)...)
+	return err
+}
+
+// querySeqs runs a statement that returns sequence numbers, in the transaction of ctx.
+func querySeqs(ctx context.Context, db *sqlrun.Runner, statement string, args ...any) (seqs []int64, err error) {
+	err = db.Each(ctx, statement, args, func(scan scanFunc) error {
+		var seq int64
+		err := scan(&seq)
+		seqs = append(seqs, seq)
+		return err
+	})
+	return seqs, err
+}
