@@ -13,6 +13,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -47,10 +48,7 @@ type Reporter struct {
 // Start writes heartbeats until stop is called. stop does not wait for a database that hangs. The last
 // heartbeat is left to expire, so that a quick restart is not reported.
 func (r Reporter) Start() (stop func()) {
-	if r.Work.Validate() != nil {
-		return func() {}
-	}
-	if queries, _ := r.Work.Dialect().Load(heartbeatFile); len(queries) == 0 { // a memory store or a custom dialect
+	if sqlrun.New(r.Work, heartbeatFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -38,13 +38,19 @@ type History struct {
 	purgeSQL         *sqlrun.Runner
 	pace             *purge.Pace
 	failedAt         atomic.Pointer[time.Time]
+
+	beforeRecord bool // the statement before_record must precede a write
+	// The statements of purge.sql, or [sqlrun.Skip] if the dialect lacks them.
+	deleteAttempts, deleteCounts string
 }
 
 // NewHistory returns the history of box. It does not query the database.
 func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
+	attempts, purgeSQL := optional.New(work, "attempts.sql"), sqlrun.New(work, purge.File)
 	return &History{
-		box: box, attempts: optional.New(work, "attempts.sql"), counts: optional.New(work, countsFile),
-		purgeSQL: sqlrun.New(work, purge.File), pace: purge.NewPace(work),
+		box: box, attempts: attempts, counts: optional.New(work, countsFile), purgeSQL: purgeSQL, pace: purge.NewPace(work),
+		beforeRecord:   attempts.Has("before_record"),
+		deleteAttempts: purgeSQL.Choose("delete_attempts"), deleteCounts: purgeSQL.Choose("delete_counts"),
 	}
 }
 
@@ -98,7 +104,7 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 
 // add runs a statement that adds entries, and deletes the entries that exceed the limit.
 func (h *History) add(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
-	if tx.Has("before_record") {
+	if h.beforeRecord {
 		if _, err := tx.Exec(ctx, "before_record"); err != nil {
 			return err
 		}
@@ -148,11 +154,11 @@ func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) erro
 	}
 	ctx = uow.Detach(ctx)
 	errs := []error{
-		h.purge(ctx, h.attempts, dead, chunk, "delete_attempts"),
-		h.purge(ctx, h.counts, countsRetention, chunk, "delete_counts", 1),
+		h.purge(ctx, h.attempts, dead, chunk, h.deleteAttempts),
+		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 1),
 	}
-	if h.purgeSQL.Has("delete_counts") { // it deletes the counts per minute and per hour separately
-		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, "delete_counts", 60))
+	if h.deleteCounts != sqlrun.Skip { // it deletes the counts per minute and per hour separately
+		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 60))
 	}
 	return errors.Join(errs...)
 }
@@ -164,7 +170,7 @@ func (h *History) purge(ctx context.Context, feature *optional.Feature, age time
 	chunk := func() bool {
 		var deleted int64
 		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			if h.purgeSQL.Has(statement) {
+			if statement != sqlrun.Skip {
 				deleted, err = c.Delete(ctx, h.purgeSQL, statement, append([]any{string(h.box)}, args...)...)
 			} else {
 				deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), limit)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -63,10 +64,7 @@ type snapshot struct {
 //
 // stop writes the remaining counts. It returns within about a second, even if the database hangs.
 func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
-	if work.Validate() != nil {
-		return func() {}
-	}
-	if queries, _ := work.Dialect().Load(countsFile); len(queries) == 0 { // a memory store or a custom dialect
+	if sqlrun.New(work, countsFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
 		return func() {}
 	}
 	lifecycle.Lock()
