@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -42,15 +42,13 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 // checkNotices warns about database settings that are risky but may be intentional, such as other
 // roles having access to the messages. The router does not log these warnings at startup.
 func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
-	queries, err := db.Dialect.Queries("database.sql")
-	if err != nil || queries["notices"] == "" {
+	statements := db.Diagnostics("database.sql")
+	if !statements.Has("notices") {
 		return nil
 	}
-	rows, err := db.QueryContext(ctx, queries["notices"]) //nolint:rowserrcheck // sqlrows.Each checks it
-	if err != nil {
-		return []Finding{fail("access", fmt.Sprintf("cannot read the grants (%v)", err), "check the database log")}
-	}
-	err = sqlrows.Each(rows, func(scan sqlrows.Scan) error {
+	started := false
+	err := statements.LookEach(ctx, "notices", nil, func(scan sqlrun.Scan) error {
+		started = true
 		var check, cause, remedy string
 		if err := scan(&check, &cause, &remedy); err != nil {
 			return err
@@ -60,6 +58,9 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 		}
 		return nil
 	})
+	if err != nil && !started {
+		err = fmt.Errorf("cannot read the grants (%w)", err)
+	}
 	if err != nil {
 		found = append(found, fail("access", err.Error(), "check the database log"))
 	}

@@ -174,11 +174,7 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 
 // SchemaVersion returns the version of the tables, or nil if they do not exist.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
-	queries, err := db.Dialect.Queries("inbox.sql")
-	if err != nil {
-		return nil, err
-	}
-	err = db.QueryRowContext(ctx, queries["version"]).Scan(&v)
+	_, err = db.Diagnostics("inbox.sql").LookRow(ctx, "version", nil, &v)
 	if db.Dialect.Classify(err) == dialect.Missing {
 		return nil, nil
 	}
