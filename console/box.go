@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -22,6 +22,9 @@ type box struct {
 
 	marks  *optional.Feature
 	states *msgstate.Reader
+
+	// The statements that a dialect from an earlier release may lack.
+	hasOpenIndexed, hasDelayed, hasPreviews, hasNextTopic bool
 }
 
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
@@ -36,6 +39,8 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	return &box{
 		name: name, work: work, db: db,
 		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
+		hasOpenIndexed: db.Has(name + "_open" + sqlrun.IndexedSuffix), hasDelayed: db.Has(name + "_delayed"),
+		hasPreviews: db.Has(name + "_previews"), hasNextTopic: db.Has(name + "_next_topic"),
 	}, nil
 }
 
@@ -92,15 +97,10 @@ func (b *box) last(ctx context.Context) (seq int64, err error) {
 
 // row is a message in a list.
 type row struct {
-	Seq                            int64 // the message number; 0 if the message is not stored
-	Queue, Topic, MessageID, State string
-	Attempts                       int
-	LastError                      string
-	At                             time.Time // when the message finished, is due, or last failed
-	Until                          time.Time // the lease expiry; for a failure record, the due time of the retry
+	msgrow.Row
 
-	mark        // set by readMarks
-	Hold string // "blocked", "paused" or empty; set by readHolds
+	msgrow.Mark        // set by readMarks
+	Hold        string // "blocked", "paused" or empty; set by readHolds
 
 	part     int  // which scan of a chain found the row
 	recorded bool // the stored message also has a failure record
@@ -117,18 +117,12 @@ const (
 	withRecord = "recorded"
 )
 
-func (r *row) dest(at, until *storage.Time) []any {
-	return []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, at, until}
-}
-
 // list runs a list statement and returns the matching rows. If the statement reached its scan
 // limit, end is the position of the last row that it scanned.
 func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end place, err error) {
 	err = b.read(ctx, name, args, func(scan func(...any) error) error {
-		var r row
-		var at, until storage.Time
-		err := scan(r.dest(&at, &until)...)
-		r.At, r.Until = at.UTC(), until.UTC()
+		listed, err := msgrow.Scan(scan)
+		r := row{Row: listed}
 		if r.State == "" {
 			end = r.place()
 			return err
@@ -145,25 +139,14 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 // detail is a stored message with all the columns that the message page shows.
 type detail struct {
 	row
-	Tenant, IdempotencyKey, OrderingKey, ContentType, Source, Owner string
-	Metadata                                                        string // JSON
-	OccurredAt, FinishedAt                                          time.Time
-	Size                                                            int64
-	Payload                                                         []byte
+	msgrow.Details
 }
 
 // one returns the message with the number seq, or errNoRow.
 func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err error) {
 	found := false
-	err = b.read(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) error {
-		var at, until, occurred, finished storage.Time
-		d = detail{}
-		err := scan(append(d.dest(&at, &until), &d.Tenant, &d.IdempotencyKey, &d.OrderingKey, &d.ContentType, &d.Source, &d.Owner,
-			&d.Metadata, &occurred, &finished, &d.Size, &d.Payload)...)
-		d.At, d.Until, d.OccurredAt, d.FinishedAt = at.UTC(), until.UTC(), occurred.UTC(), finished.UTC()
-		if d.FinishedAt.Unix() == 0 { // the purge has stripped the row
-			d.FinishedAt = time.Time{}
-		}
+	err = b.read(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) (err error) {
+		d.Row, d.Details, err = msgrow.ScanDetails(scan)
 		found = true
 		return err
 	})

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // list returns the handler that lists the messages of b in one state.
@@ -97,7 +96,7 @@ func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error
 
 // listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5.
 func (b *box) listsByIndex(ctx context.Context) bool {
-	if !b.db.Has(b.name + "_open" + sqlrun.IndexedSuffix) {
+	if !b.hasOpenIndexed {
 		return false
 	}
 	indexed, err := b.db.Indexed(ctx)

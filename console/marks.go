@@ -5,13 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
-
-// mark records that a message was canceled or erased. The stored state of such a message is
-// processed or forwarded.
-type mark struct{ Canceled, Erased bool }
 
 // readMarks sets the marks of rows, which come from one list, with at most one query. It sets none
 // if the database lacks the tables of migration 3.
@@ -39,17 +35,14 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 	default:
 		return nil
 	}
-	marked, err := optional.Query(b.db.Detach(ctx), b.marks, statement, []any{list}, func(scan sqlrun.Scan) (r row, err error) {
-		err = scan(&r.Seq, &r.Queue, &r.MessageID, &r.Canceled, &r.Erased)
-		return r, err
-	})
+	marked, err := optional.Query(b.db.Detach(ctx), b.marks, statement, []any{list}, msgrow.ScanMarked)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
 	for _, m := range marked {
 		for i, r := range rows {
 			if r.Seq == m.Seq && (r.Seq != 0 || r.Queue == m.Queue && r.MessageID == m.MessageID) {
-				rows[i].mark = mark{r.Canceled || m.Canceled, r.Erased || m.Erased}
+				rows[i].Mark = msgrow.Mark{Canceled: r.Canceled || m.Canceled, Erased: r.Erased || m.Erased}
 			}
 		}
 	}

@@ -90,10 +90,10 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 	type split struct{ scheduled, failed, unrecorded, read int64 }
 	splits := map[string]split{}
 	var end place
-	switch name := b.name + "_delayed"; {
+	switch {
 	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }):
-	case b.db.Has(name):
-		err = b.read(ctx, name, []any{mostOpen}, func(scan func(...any) error) error {
+	case b.hasDelayed:
+		err = b.read(ctx, b.name+"_delayed", []any{mostOpen}, func(scan func(...any) error) error {
 			var queue string
 			var n split
 			err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded)

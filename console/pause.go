@@ -52,14 +52,13 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 
 // lacksTopic reports whether the outbox is known to have no message that the pattern matches.
 func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
-	const statement = "outbox_next_topic"
-	if pattern == "*" || !c.out.db.Has(statement) {
+	if pattern == "*" || !c.out.hasNextTopic {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	var next string
-	err := c.out.read(ctx, statement, []any{strings.TrimSuffix(pattern, "*")}, func(scan func(...any) error) error { return scan(&next) })
+	err := c.out.read(ctx, "outbox_next_topic", []any{strings.TrimSuffix(pattern, "*")}, func(scan func(...any) error) error { return scan(&next) })
 	return err == nil && !storage.OnlyTopics(pattern).Selects(next)
 }
 

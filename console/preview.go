@@ -42,15 +42,14 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 			seqs = append(seqs, r.Seq)
 		}
 	}
-	name := b.name + "_previews"
-	if !payloads(a) || len(seqs) == 0 || !b.db.Has(name) {
+	if !payloads(a) || len(seqs) == 0 || !b.hasPreviews {
 		return nil, nil
 	}
 	args := []any{jsonList(seqs), previewBytes, previewLargest, false}
 	if c.cfg.Payload != nil {
 		args = []any{args[0], previewWhole, previewWhole, true}
 	}
-	err = b.read(ctx, name, args, func(scan func(...any) error) error {
+	err = b.read(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
 		var h head
 		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
 		all = append(all, h)

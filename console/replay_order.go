@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -37,10 +38,10 @@ func (c *console) retryingByNumber(ctx context.Context, _ *box, f filter, rows i
 	page, err := c.cfg.Inbox.ListWaiting(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic, Error: f.part(), After: after, Limit: rows})
 	for _, r := range page {
 		if r.Attempts > 0 {
-			found = append(found, row{
+			found = append(found, row{Row: msgrow.Row{
 				Seq: r.Seq, Queue: r.Consumer, Topic: r.Envelope.Topic, MessageID: r.Envelope.Message.UUID, State: "accepted",
 				Attempts: r.Attempts, LastError: r.LastError, At: r.Envelope.DueAt,
-			})
+			}})
 		}
 	}
 	if len(page) == rows {
@@ -77,5 +78,5 @@ func (o order) deadByNumber(ctx context.Context, c *console, b *box, f filter, r
 }
 
 func deadRow(seq int64, consumer string, e outboxstore.Envelope, lastError string, diedAt time.Time) row {
-	return row{Seq: seq, Queue: consumer, Topic: e.Topic, MessageID: e.Message.UUID, State: "dead", LastError: lastError, At: diedAt}
+	return row{Row: msgrow.Row{Seq: seq, Queue: consumer, Topic: e.Topic, MessageID: e.Message.UUID, State: "dead", LastError: lastError, At: diedAt}}
 }

@@ -42,8 +42,8 @@ var inboxBox = messageBox{
 	problem: rowformat.ConsumerProblem,
 	identify: func(ctx context.Context, db *database.DB, seq int64) (target, error) {
 		row, err := readStoredRow(ctx, db, seq)
-		consumer, original := rowformat.OriginalOwner(rowformat.Consumer(row.queue))
-		return target{seq: seq, name: consumer, id: row.messageID, original: original && row.state == "processed"}, err
+		consumer, original := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
+		return target{seq: seq, name: consumer, id: row.MessageID, original: original && row.State == "processed"}, err
 	},
 }
 

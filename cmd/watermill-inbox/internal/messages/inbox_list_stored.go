@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -135,10 +136,10 @@ func (l storedList) candidates(ctx context.Context, db *database.DB, f inboxstor
 	case isHealthyAndDue(string(l)):
 		err = msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, page)
 	case l == stateProcessed, l == stateCanceled:
-		var marks map[int64]mark
+		var marks map[int64]msgrow.Mark
 		marks, err = readMarks(ctx, db, optional.Inbox, convert(page, func(m inbox.Finding) int64 { return m.Seq }))
 		for i, m := range page {
-			if marks[m.Seq].canceled {
+			if marks[m.Seq].Canceled {
 				page[i].State = inbox.StateCanceled
 			}
 		}

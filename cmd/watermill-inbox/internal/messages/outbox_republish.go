@@ -11,11 +11,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -107,13 +105,13 @@ func (s *publishedSince) parse(since string) (err error) {
 // newest to the start time, so older rows cost nothing.
 func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
 	statements := optional.New(db.UnitOfWork, "console.sql")
-	for cursor := (inbox.Finding{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}); !cursor.At.Before(s.start); {
+	for cursor := (msgrow.Row{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}); !cursor.At.Before(s.start); {
 		args := []any{string(outboxstore.Forwarded), "", "", "", 0, cursor.At.UnixMicro(), cursor.Seq, outboxstore.MaxPage}
-		page, err := optional.Query(ctx, statements, "outbox_finished", args, scanFinished)
+		page, err := optional.Query(ctx, statements, "outbox_finished", args, msgrow.Scan)
 		if err != nil {
 			return nil, err
 		}
-		page = slices.DeleteFunc(page, func(f inbox.Finding) bool { return f.State == "" }) // repeats the last row's position
+		page = slices.DeleteFunc(page, func(f msgrow.Row) bool { return f.State == "" }) // repeats the last row's position
 		if len(page) == 0 {
 			break
 		}
@@ -132,19 +130,11 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 			return nil, err
 		}
 		for _, seq := range seqs {
-			if marks[seq] == (mark{}) {
+			if marks[seq] == (msgrow.Mark{}) {
 				selected = append(selected, rowStatus{seq: seq, state: statePublished})
 			}
 		}
 	}
 	slices.SortFunc(selected, func(a, b rowStatus) int { return cmp.Compare(a.seq, b.seq) })
 	return selected, nil
-}
-
-func scanFinished(scan sqlrun.Scan) (f inbox.Finding, err error) {
-	var state string
-	var at storage.Time
-	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &at, new(any))
-	f.State, f.At = inbox.State(state), at.UTC()
-	return f, err
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -155,19 +155,19 @@ func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatu
 func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
 	s := rowStatus{seq: seq}
 	row, err := readStoredRow(ctx, db, seq)
-	if err != nil || row.state == "" {
+	if err != nil || row.State == "" {
 		return s, err
 	}
-	s.consumer, s.reused = rowformat.Consumer(row.queue), msgstate.IsReused(row.messageID)
-	if row.state == "processed" {
+	s.consumer, s.reused = rowformat.Consumer(row.Queue), msgstate.IsReused(row.MessageID)
+	if row.State == "processed" {
 		s.state = stateProcessed
-		if _, original := rowformat.OriginalOwner(row.queue); original {
+		if _, original := rowformat.OriginalOwner(row.Queue); original {
 			s.state = stateEdited
 		}
 		return withMarks(ctx, db, s, row)
 	}
 	var found []inbox.Finding
-	if l := (inbox.Lookup{MessageID: row.messageID, Consumer: rowformat.Consumer(row.queue)}); l.Validate() == nil {
+	if l := (inbox.Lookup{MessageID: row.MessageID, Consumer: rowformat.Consumer(row.Queue)}); l.Validate() == nil {
 		if found, err = findOwn(ctx, db.Inbox, l); err != nil {
 			return s, err
 		}
@@ -176,11 +176,11 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	if len(found) > 0 {
 		now = found[0].Now
 	}
-	failedBefore := row.attempts > 0 || row.lastError != ""
-	s.waiting = row.state != "dead" && (failedBefore || rowformat.IsRetryQueue(row.queue))
-	s.dead, s.failed = row.state == "dead", row.attempts > 0
-	s.delayed = row.state == "accepted" && failedBefore && row.due.UTC().After(now)
-	s.state = inbox.Finding{State: msgstate.Of(row.state), Attempts: row.attempts, At: row.due.UTC(), Now: now}.StateName()
+	failedBefore := row.Attempts > 0 || row.LastError != ""
+	s.waiting = row.State != "dead" && (failedBefore || rowformat.IsRetryQueue(row.Queue))
+	s.dead, s.failed = row.State == "dead", row.Attempts > 0
+	s.delayed = row.State == "accepted" && failedBefore && row.At.After(now)
+	s.state = inbox.Finding{State: msgstate.Of(row.State), Attempts: row.Attempts, At: row.At, Now: now}.StateName()
 	for _, f := range found { // a redelivery from the broker supersedes the stored copy
 		switch {
 		case f.State == inbox.StateHandled && f.Seq == 0:
@@ -195,14 +195,14 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 }
 
 // withMarks updates the status of a finished inbox row if it was canceled or erased.
-func withMarks(ctx context.Context, db *database.DB, s rowStatus, row storedRow) (rowStatus, error) {
-	l := inbox.Lookup{MessageID: row.messageID}
+func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row) (rowStatus, error) {
+	l := inbox.Lookup{MessageID: row.MessageID}
 	if l.Validate() != nil {
 		return s, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
 	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
-		if f.Seq == s.seq || f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.queue) {
+		if f.Seq == s.seq || f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue) {
 			if s.erased = f.Erased; f.State == inbox.StateCanceled {
 				s.state = stateCanceled
 			}
@@ -211,33 +211,15 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row storedRow)
 	return s, err
 }
 
-// storedRow holds the columns of inbox_stored that determine a row's state.
-type storedRow struct {
-	queue, messageID, state, lastError string
-	attempts                           int
-	due                                storage.Time
-}
-
 // readStoredRow reads inbox message number seq, or returns the zero value if there is none. It uses
 // a query of the console, because the store's API cannot read messages in every state by number.
-func readStoredRow(ctx context.Context, db *database.DB, seq int64) (row storedRow, err error) {
-	queries, err := db.Dialect.Load("console.sql")
-	if err != nil {
-		return row, err
-	}
-	err = db.UnitOfWork.Do(ctx, func(ctx context.Context) (err error) {
-		conn, err := db.UnitOfWork.StoreConn(ctx)
-		if err != nil {
+func readStoredRow(ctx context.Context, db *database.DB, seq int64) (row msgrow.Row, err error) {
+	statements := sqlrun.New(db.UnitOfWork, "console.sql")
+	err = db.UnitOfWork.Do(ctx, func(ctx context.Context) error {
+		return statements.Each(ctx, "inbox_row", []any{seq, false}, func(scan sqlrun.Scan) (err error) {
+			row, _, err = msgrow.ScanDetails(scan)
 			return err
-		}
-		rows, err := conn.Query(ctx, queries["inbox_row"], seq, false)
-		if err != nil {
-			return err
-		}
-		skip := new(any)
-		_, err = sqlrows.First(rows, skip, &row.queue, skip, &row.messageID, &row.state, &row.attempts, &row.lastError, &row.due,
-			skip, skip, skip, skip, skip, skip, skip, skip, skip, skip, skip, skip)
-		return err
+		})
 	}, uow.ReadOnly())
 	return row, err
 }
