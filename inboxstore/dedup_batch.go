@@ -130,12 +130,9 @@ func byIdentity(a, b []identity) int {
 
 // insertBatch inserts the rows that do not exist yet and marks their keys as Fresh.
 func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
-	statement, args, err := s.insertStatement(b, wait)
-	if err != nil {
-		return err
-	}
+	statement, args := s.insertStatement(b, wait)
 	var path *string
-	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
+	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var fresh *string
 		if err := scan(&fresh, &path); err != nil || fresh == nil {
 			return err
@@ -149,17 +146,16 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 }
 
 // insertStatement returns the cheapest statement that inserts the rows of b.
-func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any, _ error) {
+func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any) {
 	args = []any{lockTimeout(wait), b.keys[0].Consumer}
 	if !s.sql.keylessBatch || slices.ContainsFunc(b.rows, func(row wireKey) bool { return row.Tenant != "" || row.Key != nil }) {
-		list, err := json.Marshal(b.rows)
-		return "begin_batch", append(args, string(list)), err
+		return "begin_batch", append(args, sqlrun.JSON(b.rows))
 	}
 	ids := make([]string, len(b.rows))
 	for i, row := range b.rows {
 		ids[i] = row.ID
 	}
-	return "begin_batch_keyless", append(args, textList(ids), len(ids)), nil
+	return "begin_batch_keyless", append(args, sqlrun.JSON(ids), len(ids))
 }
 
 // markFresh marks the inserted keys. inserted is a JSON array of their message IDs, or "all".
@@ -195,14 +191,10 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 	if len(there) == 0 {
 		return nil
 	}
-	list, err := json.Marshal(there)
-	if err != nil {
-		return err
-	}
 	var n int
 	var state, id *string
 	dest := []any{&n, &state, &id}[:s.sql.findBatchColumns]
-	return s.db.Each(ctx, s.sql.findBatch, []any{b.keys[0].Consumer, string(list)}, func(scan sqlrun.Scan) error {
+	return s.db.Each(ctx, s.sql.findBatch, []any{b.keys[0].Consumer, sqlrun.JSON(there)}, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -113,10 +112,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 // complete marks messages as processed in the transaction of ctx, if their leases are still
 // current. It returns the row numbers of the messages that it marked.
 func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
-	statement, args, err := s.fenceStatement(leases)
-	if err != nil {
-		return nil, err
-	}
+	statement, args := s.fenceStatement(leases)
 	seqs = make(map[int64]bool, len(leases))
 	var row fencedRow
 	dest := []any{&row.value}
@@ -158,16 +154,15 @@ func (r *fencedRow) parse() (seq int64, err error) {
 
 // fenceStatement returns the name and arguments of the statement that marks the leased messages as
 // processed.
-func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string, args []any, err error) {
+func (s *sqlDedup) fenceStatement(leases []outboxstore.Lease) (statement string, args []any) {
 	if len(leases) == 1 && s.sql.fenceOne {
-		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}, nil
+		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}
 	}
-	text, err := wireLeases(leases)
-	return "fence", []any{text}, err
+	return "fence", []any{wireLeases(leases)}
 }
 
 // wireLeases encodes leases as JSON, for use as a single statement parameter.
-func wireLeases(leases []outboxstore.Lease) (string, error) {
+func wireLeases(leases []outboxstore.Lease) string {
 	type wireLease struct {
 		Seq     int64  `json:"seq"`
 		Receipt string `json:"receipt"`
@@ -176,6 +171,5 @@ func wireLeases(leases []outboxstore.Lease) (string, error) {
 	for i, l := range leases {
 		list[i] = wireLease{l.Seq, l.Receipt}
 	}
-	text, err := json.Marshal(list)
-	return string(text), err
+	return sqlrun.JSON(list)
 }

@@ -29,8 +29,7 @@ func TestB4_SingleMessageUsesFenceOne(t *testing.T) {
 	} {
 		store := New(uow.New(unconnected{}, test.dialect))
 		require.NoError(t, store.Validate())
-		statement, _, err := store.dedup.fenceStatement(test.leases)
-		require.NoError(t, err)
+		statement, _ := store.dedup.fenceStatement(test.leases)
 		require.Equal(t, test.want, statement)
 	}
 }

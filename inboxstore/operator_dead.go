@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // DeadRow describes a dead message (a dead letter) in the inbox.
@@ -120,15 +121,7 @@ func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) 
 		return nil, err
 	}
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	err = s.db.Read(ctx, func(ctx context.Context) error {
-		found = nil
-		return s.db.Each(ctx, "list_dead", args, func(scan sqlrun.Scan) error {
-			row, err := scanDead(scan)
-			found = append(found, row)
-			return err
-		})
-	})
-	return found, err
+	return sqlrun.OwnAll(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
 }
 
 func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {

@@ -78,13 +78,7 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 
 // insertMarks marks processed messages as erased, unless they have a row in the main queue.
 func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
-	var seqs []int64
-	err := tx.erase.Each(ctx, tx.sql.insertStripped, []any{messageList(keys)}, func(scan sqlrun.Scan) error {
-		var seq int64
-		err := scan(&seq)
-		seqs = append(seqs, seq)
-		return err
-	})
+	seqs, err := sqlrun.All(ctx, tx.erase.Runner, tx.sql.insertStripped, []any{messageList(keys)}, sqlrun.Column[int64])
 	if err == nil && len(seqs) > 0 {
 		_, err = tx.erase.Exec(ctx, "mark_stripped", seqList(seqs...))
 	}

@@ -97,14 +97,11 @@ func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]holder, error) {
 
 // keyed runs a statement that selects messages by idempotency key.
 func (s *sqlOperator) keyed(ctx context.Context, statement string, args ...any) (found []holder, err error) {
-	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
-		var h holder
-		err := scan(&h.consumer, &h.id)
+	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (h holder, err error) {
+		err = scan(&h.consumer, &h.id)
 		h.consumer = rowformat.Consumer(h.consumer)
-		found = append(found, h)
-		return err
+		return h, err
 	})
-	return found, err
 }
 
 // choose returns the messages that match a lookup by idempotency key. The holding argument lists

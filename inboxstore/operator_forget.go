@@ -270,17 +270,11 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 	var earlier []string
 	return awaitHandlers(ctx, func() (running bool, err error) {
 		var open []string
-		err = f.op.forgetting.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			open = nil
-			return tx.Each(ctx, f.op.sql.writers, nil, func(scan sqlrun.Scan) error {
-				var id string
-				err := scan(&id)
-				if earlier == nil || slices.Contains(earlier, id) {
-					open = append(open, id)
-				}
-				return err
-			})
+		err = f.op.forgetting.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			open, err = sqlrun.All(ctx, tx.Runner, f.op.sql.writers, nil, sqlrun.Column[string])
+			return err
 		}, uow.ReadOnly())
+		open = slices.DeleteFunc(open, func(id string) bool { return earlier != nil && !slices.Contains(earlier, id) })
 		earlier = open
 		return len(open) > 0, err
 	})

@@ -78,10 +78,7 @@ func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
 		return time.Time{}, s.sql.noClock
 	}
 	var micros int64
-	err := s.db.Read(ctx, func(ctx context.Context) error {
-		_, err := s.retention.sql.db.Row(ctx, "clock", nil, &micros)
-		return err
-	})
+	_, err := s.retention.sql.db.ReadRow(ctx, "clock", nil, &micros)
 	return time.UnixMicro(micros), err
 }
 

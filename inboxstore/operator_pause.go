@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -110,14 +109,8 @@ func (s *sqlOperator) extendGrace(ctx context.Context, list []inbox.Pause, consu
 	if !found || !s.sql.extendGrace {
 		return nil
 	}
-	err := s.grace.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		_, err := tx.Exec(ctx, "extend_grace", consumer, since.UnixMicro())
-		return err
-	})
-	if errors.Is(err, errors.ErrUnsupported) { // a role that may only pause must still be able to resume
-		return nil
-	}
-	return err
+	// A role that may only pause must still be able to resume.
+	return optional.IgnoreUnsupported(s.grace.Exec(ctx, "extend_grace", []any{consumer, since.UnixMicro()}))
 }
 
 func pausedSince(list []inbox.Pause, consumer string) (since time.Time, found bool) {

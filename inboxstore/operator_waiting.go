@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // WaitingRow describes a retrying message: a failed message that the inbox stores for a delayed
@@ -76,14 +77,7 @@ func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload boo
 		return nil, err
 	}
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	err = s.db.Read(ctx, func(ctx context.Context) error {
-		found = nil
-		return s.db.Each(ctx, "list_postponed", args, func(scan sqlrun.Scan) error {
-			row, err := scanWaiting(scan)
-			found = append(found, row)
-			return err
-		})
-	})
+	found, err = sqlrun.OwnAll(ctx, s.db, "list_postponed", args, scanWaiting, uow.ReadOnly())
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: list retrying messages: %w", err)
 	}

@@ -123,7 +123,7 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 		}
 		return nil
 	}
-	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, textList(keys), textList(ids)}
+	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, sqlrun.JSON(keys), sqlrun.JSON(ids)}
 	err := s.db.Fallback(sqlrun.IfRetryable, s.db.LookEach(ctx, "find_stored", args, add), func() error {
 		return s.db.Read(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
 	})

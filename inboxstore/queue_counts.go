@@ -2,7 +2,7 @@ package inboxstore
 
 import (
 	"context"
-	"encoding/json"
+	"database/sql"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Stored holds the number of a consumer's stored messages in each state. A count of
@@ -61,10 +62,7 @@ func (s *sqlQueue) countRetrying(ctx context.Context, consumer string) (n int64,
 	if !s.sql.countRetrying {
 		return 0, nil
 	}
-	err = s.db.Read(ctx, func(ctx context.Context) error {
-		_, err := s.db.Row(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
-		return err
-	})
+	_, err = s.db.ReadRow(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
 	return n, err
 }
 
@@ -78,10 +76,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 }
 
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
-	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
-		names, err = queryConsumers(ctx, s.db, "consumers")
-		return err
-	})
+	names, err = sqlrun.OwnAll(ctx, s.db, "consumers", nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
 		return nil, fmt.Errorf("inboxstore: list consumers: %w", err)
 	}
@@ -140,22 +135,16 @@ func countTogether(ctx context.Context, store counter, consumers []string) queue
 }
 
 func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
-	list, err := json.Marshal(queues)
-	if err != nil {
-		return nil, err
-	}
 	err = s.db.Read(ctx, func(ctx context.Context) error {
 		byQueue = make(map[string]queueCount, len(queues))
-		return s.db.Each(ctx, "count_queues", []any{outboxstore.StatsLimit, string(list)}, func(scan sqlrun.Scan) error {
+		return s.db.Each(ctx, "count_queues", []any{outboxstore.StatsLimit, sqlrun.JSON(queues)}, func(scan sqlrun.Scan) error {
 			var position int
 			var c queueCount
-			var age *int64
+			var age sql.NullInt64
 			if err := scan(&position, &c.Pending, &c.Leased, &c.Dead, &age, &c.retrying); err != nil {
 				return err
 			}
-			if age != nil {
-				c.OldestAge = time.Duration(*age) * time.Microsecond
-			}
+			c.OldestAge = time.Duration(age.Int64) * time.Microsecond
 			byQueue[queues[position-1]] = c
 			return nil
 		})

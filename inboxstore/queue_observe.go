@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // maxObserved limits the number of observed consumers that have no handler in this process. Their
@@ -151,15 +152,11 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 		rest.Stalled = 0
 	}
 	if rest.Pending+rest.Dead > 0 && s.sql.countByTopic {
-		err = s.db.Read(ctx, func(ctx context.Context) error {
-			byTopic = nil
-			return s.db.Each(ctx, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan sqlrun.Scan) error {
-				b := rest
-				err := scan(&b.Topic, &b.Pending, &b.Dead)
-				byTopic = append(byTopic, b)
-				return err
-			})
-		})
+		byTopic, err = sqlrun.OwnAll(ctx, s.db, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan sqlrun.Scan) (Backlog, error) {
+			b := rest
+			err := scan(&b.Topic, &b.Pending, &b.Dead)
+			return b, err
+		}, uow.ReadOnly())
 	}
 	for _, b := range byTopic {
 		rest.Pending, rest.Dead = max(0, rest.Pending-b.Pending), max(0, rest.Dead-b.Dead)

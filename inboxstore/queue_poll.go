@@ -3,13 +3,13 @@ package inboxstore
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -46,7 +46,7 @@ func (q watched) Watch(ctx context.Context, standby *notify.Standby, notified, w
 	if polled = q.owner.sql.poll; polled {
 		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{q.name, wake})
 	}
-	stopListening := notify.Of(q.owner.db.Work()).Watch(uow.Detach(ctx), w)
+	stopListening := backend.Of(q.owner.db.Work()).Notifier().Watch(uow.Detach(ctx), w)
 	return func() { stopListening(); stopPolling() }, polled
 }
 
@@ -59,7 +59,7 @@ func (s *sqlQueue) wakeEverywhere(ctx context.Context, consumers ...string) {
 		queues = append(queues, consumer, rowformat.RetryQueue(consumer))
 	}
 	if len(queues) > 0 {
-		notify.Of(s.db.Work()).Announce(ctx, queues...)
+		backend.Of(s.db.Work()).Notifier().Announce(ctx, queues...)
 	}
 }
 
@@ -72,7 +72,7 @@ func (s *sqlQueue) wakeAfterCommit(ctx context.Context, consumer string) {
 		}
 	})
 	if errors.Is(err, uow.ErrJoined) {
-		notify.Of(s.db.Work()).AnnounceUncommitted(ctx, consumer, rowformat.RetryQueue(consumer))
+		backend.Of(s.db.Work()).Notifier().AnnounceUncommitted(ctx, consumer, rowformat.RetryQueue(consumer))
 	}
 }
 
@@ -222,16 +222,12 @@ func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []
 	for i, q := range queues {
 		names[i] = q.name
 	}
-	list, err := json.Marshal(names)
-	if err != nil {
-		return nil, err
-	}
 	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
 		due = nil
 		if err := s.db.Run(ctx, s.sql.beforePoll); err != nil {
 			return err
 		}
-		return s.db.Each(ctx, "poll", []any{string(list)}, func(scan sqlrun.Scan) error {
+		return s.db.Each(ctx, "poll", []any{sqlrun.JSON(names)}, func(scan sqlrun.Scan) error {
 			var position int
 			if err := scan(&position); err != nil {
 				return err

@@ -90,15 +90,8 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 }
 
 func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
-	// Delete used sequence numbers, as outboxstore.Store.Purge does.
-	for deleted := int64(limit); s.sql.purgeNumbers && deleted > 0 && deleted >= int64(limit); {
-		err := s.db.Own(ctx, func(ctx context.Context) (err error) {
-			deleted, err = s.db.Exec(ctx, "purge_numbers", limit)
-			return err
-		})
-		if err != nil {
-			return 0, fmt.Errorf("inboxstore: purge sequence numbers: %w", err)
-		}
+	if err := purge.Numbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
+		return 0, fmt.Errorf("inboxstore: purge sequence numbers: %w", err)
 	}
 	total, err := s.series.Purge(ctx, s.kinds(keep), limit)
 	if err != nil {

@@ -21,9 +21,9 @@ type purgeStatements struct {
 	lockStored func(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error
 	related    []listStatement // delete the other rows of messages whose inbox rows are deleted
 
-	deleteInbox, purgeNumbers bool
-	hasAgeIndex, beforePurge  string
-	copies, listCopies        string // copies needs the indexes of migration 5
+	deleteInbox                            bool
+	purgeNumbers, hasAgeIndex, beforePurge string
+	copies, listCopies                     string // copies needs the indexes of migration 5
 }
 
 // listStatement is a statement whose first argument is a [messageList].
@@ -42,7 +42,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		return listStatement{older, older.Choose(olderName), olderArgs}
 	}
 	p := purgeStatements{
-		db: db, deleteInbox: db.Has("delete_inbox"), purgeNumbers: older.Has("purge_numbers"),
+		db: db, deleteInbox: db.Has("delete_inbox"), purgeNumbers: older.Choose("purge_numbers"),
 		hasAgeIndex: db.Choose("has_age_index"), beforePurge: older.Choose("before_purge"),
 		copies: db.Choose("copies"), listCopies: older.Choose("list_copies"),
 		related: []listStatement{

@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -48,15 +47,10 @@ func wireRecords(records []*record) []wireRecord {
 	return rows
 }
 
-func recordList(rows []wireRecord) string {
-	list, _ := json.Marshal(rows) // cannot fail for integers and strings
-	return string(list)
-}
-
 // execRecords runs a statement of bulk.sql, unless there are no rows.
 func (s *inPlace) execRecords(ctx context.Context, name string, rows []wireRecord, args ...any) (err error) {
 	if len(rows) > 0 {
-		_, err = s.db.Exec(ctx, name, append([]any{recordList(rows)}, args...)...)
+		_, err = s.db.Exec(ctx, name, append([]any{sqlrun.JSON(rows)}, args...)...)
 	}
 	return err
 }
@@ -66,7 +60,7 @@ func (s *inPlace) eachRecord(ctx context.Context, name string, rows []wireRecord
 	if len(rows) == 0 {
 		return nil
 	}
-	return s.db.Each(ctx, name, []any{recordList(rows)}, fn)
+	return s.db.Each(ctx, name, []any{sqlrun.JSON(rows)}, fn)
 }
 
 // lockPage is like lock without a lease token. It returns the rows for which keep is true, in order

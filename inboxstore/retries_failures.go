@@ -160,11 +160,7 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 }
 
 func (s *sqlFailures) forget(ctx context.Context, consumer, messageID string) error {
-	err := s.db.Own(ctx, func(ctx context.Context) error {
-		_, err := s.db.Exec(ctx, "forget", consumer, messageID)
-		return err
-	})
-	if err != nil {
+	if _, err := s.db.OwnExec(ctx, "forget", consumer, messageID); err != nil {
 		return fmt.Errorf("inboxstore: reset failure count: %w", err)
 	}
 	return nil

@@ -67,17 +67,9 @@ func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease,
 	if len(leases) == 0 {
 		return 0, nil
 	}
-	list, err := wireLeases(leases)
-	if err != nil {
-		return 0, err
-	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
-	err = q.db.Own(ctx, func(ctx context.Context) error {
-		_, err := q.db.Exec(ctx, "retried", list)
-		return err
-	})
-	if err != nil {
+	if _, err := q.db.OwnExec(ctx, "retried", wireLeases(leases)); err != nil {
 		return 0, fmt.Errorf("inboxstore: complete: %w", err)
 	}
 	return len(leases), nil

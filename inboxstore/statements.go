@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -78,25 +77,11 @@ func peekRow(ctx context.Context, db *sqlrun.Runner, name string, args []any, de
 
 // queryConsumers runs a statement that returns consumer names.
 func queryConsumers(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (consumers []string, err error) {
-	err = db.Each(ctx, name, args, func(scan sqlrun.Scan) error {
-		var consumer string
-		err := scan(&consumer)
-		consumers = append(consumers, consumer)
-		return err
-	})
-	return consumers, err
+	return sqlrun.All(ctx, db, name, args, sqlrun.Column[string])
 }
 
 // seqList returns row numbers as a JSON array.
-func seqList(seqs ...int64) string {
-	list, _ := json.Marshal(seqs) // cannot fail for integers
-	return string(list)
-}
-
-func textList(texts []string) string {
-	list, _ := json.Marshal(texts) // cannot fail for strings
-	return string(list)
-}
+func seqList(seqs ...int64) string { return sqlrun.JSON(seqs) }
 
 // messageList returns a JSON array of {consumer, id}.
 func messageList(keys []inbox.Key) string {
@@ -108,8 +93,7 @@ func messageList(keys []inbox.Key) string {
 	for i, key := range keys {
 		gone[i] = wireMessage{key.Consumer, key.MessageID}
 	}
-	list, _ := json.Marshal(gone) // cannot fail for strings
-	return string(list)
+	return sqlrun.JSON(gone)
 }
 
 func nullable(text string) any {

@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"math/rand/v2"
 	"time"
@@ -180,8 +179,7 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 			n := max(1, counts[seqs[i]])
 			list[i] = backoff{seqs[i], row.Lease.Receipt, q.delay(n).Microseconds(), delivery.ExpiredLeasesError(n).Error()}
 		}
-		text, _ := json.Marshal(list) // cannot fail for strings and integers
-		_, err = tx.Exec(ctx, "back_off", string(text))
+		_, err = tx.Exec(ctx, "back_off", sqlrun.JSON(list))
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {

@@ -126,10 +126,7 @@ func keyedRetries(ctx context.Context, store *components, consumer string) (foun
 		found = stats.Pending+stats.Leased > 0
 		return found, found, err
 	}
-	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
-		found, err = s.db.Row(ctx, "first_keyed", []any{queue}, &due)
-		return err
-	})
+	found, err = s.db.ReadRow(ctx, "first_keyed", []any{queue}, &due)
 	return found, due, err
 }
 

@@ -305,7 +305,7 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 
 // number reserves sequence numbers and assigns them to rows in the caller's order.
 func (d *sqlDedup) number(ctx context.Context, rows []wireRow) error {
-	numbers, err := querySeqs(ctx, d.db, "reserve", len(rows))
+	numbers, err := sqlrun.All(ctx, d.db, "reserve", []any{len(rows)}, sqlrun.Column[int64])
 	if err != nil {
 		return err
 	}
@@ -332,16 +332,14 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *batch, rows []wireRow) er
 	// A message that is added to the durable inbox also needs a deduplication record in
 	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
 	// statement inserts those records first.
-	if d.sql.ledger {
-		if err := d.db.Each(ctx, "ledger", args, func(scanFunc) error { return nil }); err != nil {
-			return err
-		}
+	if err := d.db.Run(ctx, d.sql.ledger, args...); err != nil {
+		return err
 	}
 	if payloads != nil {
 		// The payloads come last, because a further argument could make the driver copy its buffer.
 		args = append(args, payloads)
 	}
-	return d.db.Each(ctx, statement, args, func(scan scanFunc) error {
+	return d.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var fresh, restored *string
 		if err := scan(&fresh, &restored); err != nil || fresh == nil {
 			return err
@@ -390,16 +388,11 @@ func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []i
 			e := &b.envelopes[i]
 			wanted[n] = wireIdentity{N: i, Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey)}
 		}
-		list, err := encodeList(wanted)
-		if err != nil {
+		list := sqlrun.JSON(wanted)
+		if err := d.db.Run(ctx, d.sql.beforeFind, d.table.scoped(list)...); err != nil {
 			return nil, err
 		}
-		if d.sql.beforeFind {
-			if err := d.db.Each(ctx, "before_find", d.table.scoped(list), func(scanFunc) error { return nil }); err != nil {
-				return nil, err
-			}
-		}
-		err = d.db.Each(ctx, "find", d.table.scoped(list), func(scan scanFunc) error {
+		err = d.db.Each(ctx, "find", d.table.scoped(list), func(scan sqlrun.Scan) error {
 			var i int
 			var r record
 			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
@@ -441,7 +434,7 @@ func (d *sqlDedup) explainConflicts(ctx context.Context) error {
 		return errVanishing
 	}
 	var behind *bool
-	if err := d.db.Each(ctx, "behind", nil, func(scan scanFunc) error { return scan(&behind) }); err != nil {
+	if err := d.db.Each(ctx, "behind", nil, func(scan sqlrun.Scan) error { return scan(&behind) }); err != nil {
 		return fmt.Errorf("%w: %w", errVanishing, err)
 	}
 	if behind != nil && *behind {

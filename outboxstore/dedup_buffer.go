@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -99,7 +100,7 @@ func (d *sqlDedup) unmodified(ctx context.Context, schema string) (bool, error) 
 		return check.unmodified, nil
 	}
 	check := tableCheck{until: time.Now().Add(tableCheckValid)}
-	if err := d.db.Each(ctx, "unmodified", nil, func(scan scanFunc) error { return scan(&check.unmodified) }); err != nil {
+	if err := d.db.Each(ctx, "unmodified", nil, func(scan sqlrun.Scan) error { return scan(&check.unmodified) }); err != nil {
 		return false, err
 	}
 	d.tableChecks.Store(schema, check)
@@ -133,7 +134,7 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	}
 	var err error
 	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" }) {
-		err = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan scanFunc) error { return scan(&o.marker) })
+		err = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&o.marker) })
 	}
 	for _, e := range envelopes {
 		o.bytes += len(e.Message.Payload)
@@ -175,7 +176,7 @@ func (o *sharedOutput) Flush() error {
 	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
 	if marker != 0 {
 		var last int64
-		if err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan scanFunc) error { return scan(&last) }); err != nil {
+		if err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) }); err != nil {
 			return fmt.Errorf("outboxstore: append: %w", err)
 		}
 		if last != marker {

@@ -1,13 +1,15 @@
 package outboxstore
 
+import "github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+
 // dedupStatements describes how a dialect appends rows.
 type dedupStatements struct {
 	insertOne  insertEncoder // for one row without a reserved sequence number
 	insertMany insertEncoder
-	concurrent bool // the database has concurrent writers, and can reserve sequence numbers
-	ledger     bool // deduplication records need a separate statement
-	beforeFind bool // the statement before_find must precede find
-	canBuffer  bool // see [sharedOutput]
+	concurrent bool   // the database has concurrent writers, and can reserve sequence numbers
+	ledger     string // inserts the deduplication records, if they need a separate statement
+	beforeFind string // precedes the statement find
+	canBuffer  bool   // see [sharedOutput]
 }
 
 // chooseDedupStatements prefers a hexadecimal statement to its binary variant, because a custom dialect
@@ -16,8 +18,8 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 	s := dedupStatements{
 		insertMany: insertBinary,
 		concurrent: t.db.Has("reserve"),
-		ledger:     t.db.Has("ledger"),
-		beforeFind: t.db.Has("before_find"),
+		ledger:     t.db.Choose("ledger"),
+		beforeFind: t.db.Choose("before_find"),
 		canBuffer:  t.isOutbox() && t.db.Has("last_number", "reserve", "unmodified"),
 	}
 	if t.db.Has("append") {
@@ -40,8 +42,7 @@ type insertEncoder func(t *sqlTable, timeout string, rows []wireRow) (statement 
 
 func insertBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	payloads := joinPayloads(rows)
-	list, err := encodeList(rows)
-	return "append_binary", t.scoped(timeout, list), payloads, err
+	return "append_binary", t.scoped(timeout, sqlrun.JSON(rows)), payloads, nil
 }
 
 func insertOneBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {

@@ -83,13 +83,6 @@ func encodeMetadata(metadata map[string]string) (string, error) {
 	return string(bytes.TrimSpace(out.Bytes())), nil
 }
 
-// encodeList encodes a list of rows or leases as JSON, to be passed as a single statement
-// parameter.
-func encodeList(list any) (string, error) {
-	text, err := json.Marshal(list)
-	return string(text), err
-}
-
 // record holds the columns that the find, claim and list statements have in common.
 type record struct {
 	seq                          int64

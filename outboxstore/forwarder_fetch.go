@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
@@ -177,7 +178,7 @@ func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
 	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
 		w.Local = r.f.source.Wake()
 	}
-	return notify.Of(store.UnitOfWork()).Watch(uow.Detach(ctx), w)
+	return backend.Of(store.UnitOfWork()).Notifier().Watch(uow.Detach(ctx), w)
 }
 
 // quickPolls is the number of polls that follow a claim that found rows. Their interval doubles

@@ -45,10 +45,7 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 	o.erasures = optional.New(db.Work(), "outbox_erase.sql")
 	o.eraseLocks, o.canReadPayloads = o.erasures.Has("lock"), o.erasures.Has("payloads")
 	o.canRepublish = o.marks.Has("lock_published", "unpublish")
-	o.findLatest = "find"
-	if o.marks.Has("find_latest") {
-		o.findLatest = "find_latest"
-	}
+	o.findLatest = o.marks.Choose("find_latest", "find")
 	return o
 }
 

@@ -217,10 +217,7 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 
 // read returns the current versions of the selected candidates, and the candidates that are gone.
 func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable) (selected, gone []erasable, err error) {
-	list, err := encodeList(seqsOf(candidates))
-	if err != nil {
-		return nil, nil, err
-	}
+	list := sqlrun.JSON(seqsOf(candidates))
 	present := map[int64]bool{}
 	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasable
@@ -238,11 +235,7 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 // write locks the candidates, and erases those that are still selected.
 func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasable) (erased, gone []erasable, err error) {
 	if x.operator.eraseLocks {
-		list, err := encodeList(seqsOf(candidates))
-		if err == nil {
-			_, err = tx.Exec(ctx, "lock", lockTimeout(x.operator.table.limits.lockWait), list)
-		}
-		if err != nil {
+		if _, err := tx.Exec(ctx, "lock", lockTimeout(x.operator.table.limits.lockWait), sqlrun.JSON(seqsOf(candidates))); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -371,12 +364,9 @@ func (x *eraser) sourceRows(ctx context.Context) ([]erasable, error) {
 }
 
 func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasable) error {
-	list, err := encodeList(seqsOf(candidates))
-	if err != nil {
-		return err
-	}
+	list := sqlrun.JSON(seqsOf(candidates))
 	intact := map[int64]erasable{}
-	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
+	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasable
 		var erased bool // selectedBy would skip an erased row
 		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased); err != nil || !r.selectedBy(x.Erasure) {

@@ -64,13 +64,9 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	if l.MessageID == "" {
 		statement, args = "find_staged_key", []any{l.Tenant, l.IdempotencyKey}
 	}
-	find := func(ctx context.Context) error {
-		found = nil
-		return o.db.Each(ctx, statement, args, func(scan scanFunc) error {
-			f, err := scanFinding(scan)
-			found = append(found, f)
-			return err
-		})
+	find := func(ctx context.Context) (err error) {
+		found, err = sqlrun.All(ctx, o.db, statement, args, scanFinding)
+		return err
 	}
 	if o.db.Sharing(ctx) {
 		err = find(ctx)
@@ -83,7 +79,7 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	return found, nil
 }
 
-func scanFinding(scan scanFunc) (f inbox.Finding, err error) {
+func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, finished, until, now storage.Time
 	err = scan(&f.Topic, &f.MessageID, &state, &f.Seq, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError, &due, &finished, &until, &now)
@@ -161,7 +157,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 	err = o.db.Read(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
 		var groups fingerprint.Groups
-		err := o.db.Each(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan scanFunc) error {
+		err := o.db.Each(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan sqlrun.Scan) error {
 			var f fingerprint.Failure
 			var text *string
 			var since storage.Time

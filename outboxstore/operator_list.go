@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/fingerprint"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -147,27 +148,23 @@ func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found [
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
-	args := f.listArgs(payload)
-	err = o.db.Own(ctx, func(ctx context.Context) error {
-		found = nil
-		return o.db.Each(ctx, "list", args, func(scan scanFunc) error {
-			var r record
-			var row Row
-			var state string
-			var owner, lastError *string
-			var until, finished storage.Time
-			err := scan(append(r.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
-			if err != nil {
-				return err
-			}
-			row.Seq, row.State, row.Owner, row.LastError = r.seq, State(state), value(owner), value(lastError)
-			row.LeaseUntil, row.FinishedAt = until.UTC(), finished.UTC()
-			row.Envelope, row.Fault = r.envelope()
-			found = append(found, row.asEdited())
-			return nil
-		})
-	}, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
-	return found, err
+	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(payload), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
+}
+
+func scanRow(scan sqlrun.Scan) (Row, error) {
+	var r record
+	var row Row
+	var state string
+	var owner, lastError *string
+	var until, finished storage.Time
+	err := scan(append(r.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
+	if err != nil {
+		return row, err
+	}
+	row.Seq, row.State, row.Owner, row.LastError = r.seq, State(state), value(owner), value(lastError)
+	row.LeaseUntil, row.FinishedAt = until.UTC(), finished.UTC()
+	row.Envelope, row.Fault = r.envelope()
+	return row.asEdited(), nil
 }
 
 func (f Filter) listArgs(payload bool) []any {

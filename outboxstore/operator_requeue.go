@@ -128,7 +128,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 			if err != nil {
 				return err
 			}
-			requeued, err := querySeqs(ctx, o.db, "requeue", fmt.Sprintf("[%d]", seq))
+			requeued, err := sqlrun.All(ctx, o.db, "requeue", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
 			changed.Changed = len(requeued)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
@@ -149,7 +149,7 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (
 		return "", nil
 	}
 	var r record
-	err := o.db.Each(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan scanFunc) error {
+	err := o.db.Each(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan sqlrun.Scan) error {
 		var skip any
 		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
 	})
@@ -215,11 +215,8 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 // lockPublished locks and returns those rows that can be republished. It reads the marks after it
 // has the locks, so that it sees an erasure that it had to wait for.
 func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published []int64, err error) {
-	list, err := encodeList(seqs)
-	if err != nil {
-		return nil, err
-	}
-	published, err = querySeqs(ctx, tx.Runner, "lock_published", list)
+	list := sqlrun.JSON(seqs)
+	published, err = sqlrun.All(ctx, tx.Runner, "lock_published", []any{list}, sqlrun.Column[int64])
 	if err != nil {
 		return nil, err
 	}
@@ -239,15 +236,7 @@ func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int6
 	seqs = distinct(seqs)
 	total := Changed{Asked: len(seqs)}
 	for page := range slices.Chunk(seqs, MaxPage) {
-		list, err := encodeList(page)
-		if err != nil {
-			return total, err
-		}
-		var changed []int64
-		err = o.db.Own(ctx, func(ctx context.Context) (err error) {
-			changed, err = querySeqs(ctx, o.db, statement, list)
-			return err
-		}, uow.At(sql.LevelReadCommitted))
+		changed, err := sqlrun.OwnAll(ctx, o.db, statement, []any{sqlrun.JSON(page)}, sqlrun.Column[int64], uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			return total, fmt.Errorf("outboxstore: %s: %w", statement, o.table.explainNumber(err))
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -48,11 +49,11 @@ func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
 		if committed {
 			rewind()
 			o.wake.signal()
-			notify.Of(o.work).AnnounceUnlessLocal(ctx, o.name, o.wake)
+			backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake)
 		}
 	})
 	if errors.Is(err, uow.ErrJoined) {
-		notify.Of(o.work).AnnounceUncommitted(ctx, o.name)
+		backend.Of(o.work).Notifier().AnnounceUncommitted(ctx, o.name)
 		return nil
 	}
 	return err
@@ -68,7 +69,7 @@ func (o *sqlOrdering) restart() {
 // change has committed.
 func (o *sqlOrdering) wakeEverywhere(ctx context.Context) {
 	o.restart()
-	notify.Of(o.work).AnnounceUnlessLocal(ctx, o.name, o.wake)
+	backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake)
 }
 
 // wakeAfterCommit wakes this store's forwarders after the transaction commits. It also rewinds the

@@ -347,7 +347,7 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 			stopped = "+"
 			return nil
 		}
-		return q.db.Each(ctx, statement.name, c.args(pos, receipt), func(scan scanFunc) error {
+		return q.db.Each(ctx, statement.name, c.args(pos, receipt), func(scan sqlrun.Scan) error {
 			if err := scan(dest...); err != nil {
 				return err
 			}
@@ -381,7 +381,7 @@ func (q *sqlQueue) prepareClaim(ctx context.Context) error {
 	if !q.sql.beforeClaim {
 		return nil
 	}
-	return q.db.Each(ctx, "before_claim", nil, func(scanFunc) error { return nil })
+	return q.db.Each(ctx, "before_claim", nil, func(sqlrun.Scan) error { return nil })
 }
 
 // args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.

@@ -5,11 +5,11 @@ import (
 	"crypto/rand"
 	"database/sql"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -59,7 +59,7 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 		return err
 	}
 	if p.Full {
-		if err := q.db.Each(ctx, "clock", nil, func(scan scanFunc) error { return scan(&r.Clock) }); err != nil {
+		if err := q.db.Each(ctx, "clock", nil, func(scan sqlrun.Scan) error { return scan(&r.Clock) }); err != nil {
 			return err
 		}
 	}
@@ -71,7 +71,7 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 			statement, args, dest = "claimable_keys_marked", append(args, p.KeysFrom), append(dest, &oldest)
 		}
 		start := time.Now()
-		err := q.db.Each(ctx, statement, args, func(scan scanFunc) error {
+		err := q.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 			err := scan(dest...)
 			if key != nil {
 				r.Found = append(r.Found, *key)
@@ -89,14 +89,14 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 	for _, key := range p.Keys(r.Found) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
-	list, _ := json.Marshal(keys) // strings always encode
+	list := sqlrun.JSON(keys)
 	receipt, start := rand.Text(), time.Now()
 	var row claimedRow
 	dest := row.dest()
 	err := q.db.Each(ctx, "claim_topics", []any{
 		request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
-		string(list), len(keys) + 1, p.From, p.Full, request.MaxBytes, c.filter,
-	}, func(scan scanFunc) error {
+		list, len(keys) + 1, p.From, p.Full, request.MaxBytes, c.filter,
+	}, func(scan sqlrun.Scan) error {
 		err := scan(dest...)
 		if err == nil && row.seq != nil {
 			c.claimed = append(c.claimed, row.claimed(receipt))
@@ -134,6 +134,6 @@ func encodeFilter(filter storage.TopicFilter) string {
 	}
 	only, except := filter.Patterns()
 	regexp := "^(?!" + add(except, false) + ")(?:" + add(only, true) + ")"
-	text, _ := json.Marshal(map[string]any{"patterns": patterns, "regexp": regexp}) // these types always encode
-	return string(text)
+	text := sqlrun.JSON(map[string]any{"patterns": patterns, "regexp": regexp})
+	return text
 }

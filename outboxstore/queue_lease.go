@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -136,16 +137,13 @@ func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChan
 	if len(list) == 0 {
 		return 0, nil
 	}
-	text, err := encodeList(sent)
-	if err != nil {
-		return 0, fmt.Errorf("outboxstore: %s: %w", c.op, err)
-	}
+	text := sqlrun.JSON(sent)
 	var changed []int64
-	err = q.settle(ctx, opts.Abort, func(ctx context.Context) error {
+	err := q.settle(ctx, opts.Abort, func(ctx context.Context) error {
 		changed = make([]int64, 0, len(list))
 		var seq int64
 		dest := []any{&seq}
-		err := q.db.Each(ctx, c.statement, append([]any{text}, more...), func(scan scanFunc) error {
+		err := q.db.Each(ctx, c.statement, append([]any{text}, more...), func(scan sqlrun.Scan) error {
 			err := scan(dest...)
 			changed = append(changed, seq)
 			return err

@@ -2,6 +2,7 @@ package outboxstore
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"time"
 
@@ -38,21 +39,11 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 
 func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
-	err := q.db.Read(ctx, func(ctx context.Context) error {
-		return q.db.Each(ctx, "stats", q.table.scoped(StatsLimit), func(scan scanFunc) error {
-			var age *int64
-			if err := scan(&stats.Pending, &stats.Leased, &stats.Dead, &age); err != nil {
-				return err
-			}
-			if age != nil {
-				stats.OldestAge = time.Duration(*age) * time.Microsecond
-			}
-			return nil
-		})
-	})
-	if err != nil {
+	var age sql.NullInt64
+	if _, err := q.db.ReadRow(ctx, "stats", q.table.scoped(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age); err != nil {
 		return Stats{}, fmt.Errorf("outboxstore: stats: %w", err)
 	}
+	stats.OldestAge = time.Duration(age.Int64) * time.Microsecond
 	return stats, nil
 }
 

@@ -12,11 +12,11 @@ import (
 
 // sqlRetention deletes expired rows, and the records that refer to them.
 type sqlRetention struct {
-	db          *sqlrun.Runner
-	purgeSQL    *sqlrun.Runner
-	extra       optionalTables
-	resumes     bool // a chunk starts at a cursor; false for an older dialect, or a custom purge statement
-	numberTable bool // see [sqlRetention.purgeNumbers]
+	db           *sqlrun.Runner
+	purgeSQL     *sqlrun.Runner
+	extra        optionalTables
+	resumes      bool // a chunk starts at a cursor; false for an older dialect, or a custom purge statement
+	purgeNumbers string
 
 	series                            purge.Series
 	marksSweeper, unclassifiedSweeper optional.Sweeper
@@ -27,7 +27,7 @@ func newSQLRetention(table *sqlTable, extra optionalTables) sqlRetention {
 	if table.isOutbox() {
 		purgeSQL = sqlrun.New(table.db.Work(), purge.File)
 	}
-	return sqlRetention{db: table.db, purgeSQL: purgeSQL, extra: extra, resumes: purgeSQL.Has("delete_outbox"), numberTable: table.db.Has("purge_numbers")}
+	return sqlRetention{db: table.db, purgeSQL: purgeSQL, extra: extra, resumes: purgeSQL.Has("delete_outbox"), purgeNumbers: table.db.Choose("purge_numbers")}
 }
 
 // PurgePolicy sets the retention of published and dead rows for [Store.Purge]. Ages are measured on
@@ -81,7 +81,7 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 }
 
 func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
-	if err := r.purgeNumbers(ctx, policy.chunk()); err != nil {
+	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunk()); err != nil {
 		return 0, fmt.Errorf("outboxstore: purge sequence numbers: %w", err)
 	}
 	total, err := r.series.Purge(ctx, r.purgeKinds(policy), policy.chunk())
@@ -153,19 +153,4 @@ func (r *sqlRetention) lag(ctx context.Context, keep purge.Retention) (lag time.
 		return err
 	})
 	return lag, err
-}
-
-// purgeNumbers deletes used sequence numbers on databases that allocate them from a table (MySQL).
-// That table gains a row with each append, so it must be purged regardless of the retention policy.
-func (r *sqlRetention) purgeNumbers(ctx context.Context, chunk int) error {
-	for deleted := int64(chunk); r.numberTable && deleted >= int64(chunk); {
-		err := r.db.Own(ctx, func(ctx context.Context) (err error) {
-			deleted, err = r.db.Exec(ctx, "purge_numbers", chunk)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -136,7 +136,7 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 	}
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), unclassifiedTimeout)
 	defer cancel()
-	list, _ := encodeList(failed) // cannot fail for integers
+	list := sqlrun.JSON(failed)
 	counts := map[int64]int{}
 	_, err := optional.Query(ctx, r.unclassified, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var n int

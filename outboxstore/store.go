@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/erasure"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -105,8 +104,6 @@ func (s *Store) Check(ctx context.Context) error {
 	}
 	return nil
 }
-
-type scanFunc = sqlrows.Scan
 
 // validateOutbox is like Validate, but also fails for an inbox queue.
 func (s *Store) validateOutbox() error {

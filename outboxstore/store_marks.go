@@ -18,12 +18,9 @@ func readMarks(ctx context.Context, table *optional.Feature, seqs []int64) (map[
 	if len(seqs) == 0 || table == nil {
 		return nil, nil
 	}
-	list, err := encodeList(seqs)
-	if err != nil {
-		return nil, err
-	}
+	list := sqlrun.JSON(seqs)
 	marks := map[int64]mark{}
-	_, err = optional.Query(ctx, table, "marks", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
+	_, err := optional.Query(ctx, table, "marks", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var m mark
 		err = scan(&seq, &m.canceled, &m.erased)
 		marks[seq] = m

@@ -94,21 +94,9 @@ func newOptionalTables(work *uow.UnitOfWork) optionalTables {
 // execList runs a statement whose first argument is a list of sequence numbers, unless the list is
 // empty.
 func execList(ctx context.Context, tx optional.Tx, statement string, seqs []int64, more ...any) error {
-	list, err := encodeList(seqs)
-	if err != nil || len(seqs) == 0 {
-		return err
+	if len(seqs) == 0 {
+		return nil
 	}
-	_, err = tx.Exec(ctx, statement, append([]any{list}, more...)...)
+	_, err := tx.Exec(ctx, statement, append([]any{sqlrun.JSON(seqs)}, more...)...)
 	return err
-}
-
-// querySeqs runs a statement that returns sequence numbers, in the transaction of ctx.
-func querySeqs(ctx context.Context, db *sqlrun.Runner, statement string, args ...any) (seqs []int64, err error) {
-	err = db.Each(ctx, statement, args, func(scan scanFunc) error {
-		var seq int64
-		err := scan(&seq)
-		seqs = append(seqs, seq)
-		return err
-	})
-	return seqs, err
 }

@@ -81,10 +81,7 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
 	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, p.formerName},
-		func(scan sqlrun.Scan) (found bool, err error) {
-			err = scan(&found)
-			return found, err
-		})
+		sqlrun.Column[bool])
 	if slices.Contains(found, true) {
 		logUnprefixedRows.Log(h.startupLogger(), watermill.LogFields{"consumer": p.consumer, "former": p.formerName})
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
-	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
@@ -190,7 +189,7 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 	logline.IfUnreadable(r.logger, introspect.CheckContexts(), "A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
 
 	if logline.Unreadable.Rejected(r.logger) { // otherwise the listener's warning is enough
-		notify.Of(work).CheckDriver(ctx, r.logger)
+		backend.Of(work).Notifier().CheckDriver(ctx, r.logger)
 	}
 	if work.Dialect().Stepwise() {
 		logline.IfUnreadable(r.logger, r.checkMySQLErrors(ctx),

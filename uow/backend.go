@@ -8,6 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
 type backendHandle = backend.Handle[internalAPI]
@@ -20,6 +21,14 @@ func (a internalAPI) Beginner() Beginner { return a.work.beginner }
 
 // AmbientRouter returns a router for the calls of an ambient database on the pool.
 func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router { return a.work.router(o) }
+
+// Notifier returns nil if notifications are off.
+func (a internalAPI) Notifier() *notify.Notifier {
+	if a.work == nil { // a custom Source can return a zero unit of work
+		return nil
+	}
+	return a.work.notifier
+}
 
 // StandardPool returns the database/sql pool, or nil if the unit of work has another driver.
 func (a internalAPI) StandardPool() *sql.DB {

@@ -10,9 +10,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
-// notifierHolder is embedded in UnitOfWork under this unexported name; see [notify.Of].
-type notifierHolder = notify.Holder
-
 // WithNotifications returns a unit of work on the same database that sends and receives
 // notifications through direct. Notifications wake the forwarders and inbox subscribers of other
 // processes after a commit. They need PostgreSQL.
@@ -37,7 +34,7 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 		if c.notifyFault = direct.Validate(); c.notifyFault != nil {
 			c.notifyFault = fmt.Errorf("uow: WithNotifications: %w", c.notifyFault)
 		}
-		c.notifierHolder = holdNotifier(direct, w.dialect, true)
+		c.notifier = newNotifier(direct, w.dialect, true)
 	}
 	c.fault = c.validate()
 	return c
@@ -53,22 +50,22 @@ func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
 		return nil // Validate on nil reports the missing database
 	}
 	c := w.clone()
-	c.notifierHolder, c.notifyFault = notify.Hold(nil), nil
+	c.notifier, c.notifyFault = nil, nil
 	c.fault = c.validate()
 	return c
 }
 
-// holdNotifier returns the notifier for b, or none if b or the dialect has no notifications.
-func holdNotifier(b Beginner, d dialect.Dialect, direct bool) notify.Holder {
+// newNotifier returns the notifier for b, or none if b or the dialect has no notifications.
+func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
 	if std, ok := b.(stdBeginner); ok && direct {
 		b = std.watched(halfopen.Postgres)
 	}
 	adapter, ok := b.(notify.Driver)
 	if !ok || d.Name != dialect.Postgres.Name || b.Validate() != nil {
-		return notify.Hold(nil)
+		return nil
 	}
 	names := d.Names()
-	return notify.Hold(notify.New(notify.Config{Driver: adapter, Direct: direct, OutboxTable: names.Outbox, InboxTable: names.Stored}))
+	return notify.New(notify.Config{Driver: adapter, Direct: direct, OutboxTable: names.Outbox, InboxTable: names.Stored})
 }
 
 // Pool implements [notify.Driver].

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
 // UnitOfWork runs functions in transactions on one database. Each store is created with a
@@ -32,7 +33,7 @@ type UnitOfWork struct {
 	isolationQuery    string // returns the level of the current transaction, or is ""
 	warnedOfIsolation *sync.Once
 
-	notifierHolder
+	notifier    *notify.Notifier
 	notifyFault error // an invalid argument of WithNotifications
 }
 
@@ -65,7 +66,7 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 		}
 	}
 	w.overflow = overflowOf(w.beginner)
-	w.notifierHolder = holdNotifier(w.beginner, d, false)
+	w.notifier = newNotifier(w.beginner, d, false)
 	if d.Stepwise() {
 		w.steps = &steps{dialect: d}
 	}

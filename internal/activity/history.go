@@ -3,7 +3,6 @@ package activity
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -39,7 +38,7 @@ type History struct {
 	pace             *purge.Pace
 	failedAt         atomic.Pointer[time.Time]
 
-	beforeRecord bool // the statement before_record must precede a write
+	beforeRecord string // the statement that precedes a write
 	// The statements of purge.sql, or [sqlrun.Skip] if the dialect lacks them.
 	deleteAttempts, deleteCounts string
 }
@@ -49,7 +48,7 @@ func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
 	attempts, purgeSQL := optional.New(work, "attempts.sql"), sqlrun.New(work, purge.File)
 	return &History{
 		box: box, attempts: attempts, counts: optional.New(work, countsFile), purgeSQL: purgeSQL, pace: purge.NewPace(work),
-		beforeRecord:   attempts.Has("before_record"),
+		beforeRecord:   attempts.Choose("before_record"),
 		deleteAttempts: purgeSQL.Choose("delete_attempts"), deleteCounts: purgeSQL.Choose("delete_counts"),
 	}
 }
@@ -77,9 +76,8 @@ func (h *History) RecordFailure(ctx context.Context, f Failure, wanted func(cont
 // RecordRejections adds the last errors of outbox rows that the transaction of ctx has rejected. It
 // returns an error only if the transaction is lost.
 func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
-	list, _ := json.Marshal(seqs) // cannot fail for integers
 	_, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) error {
-		return h.add(ctx, tx, "record_rejections", string(list))
+		return h.add(ctx, tx, "record_rejections", sqlrun.JSON(seqs))
 	})
 	return err
 }
@@ -104,27 +102,21 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 
 // add runs a statement that adds entries, and deletes the entries that exceed the limit.
 func (h *History) add(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
-	if h.beforeRecord {
-		if _, err := tx.Exec(ctx, "before_record"); err != nil {
-			return err
-		}
+	if _, err := tx.Exec(ctx, h.beforeRecord); err != nil {
+		return err
 	}
 	type message struct {
 		Name string `json:"name"`
 		ID   string `json:"id"`
 	}
-	var full []message
-	err := tx.Each(ctx, statement, append(args, maxAttempts), func(scan sqlrun.Scan) error {
-		var m message
-		err := scan(&m.Name, &m.ID)
-		full = append(full, m)
-		return err
+	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxAttempts), func(scan sqlrun.Scan) (m message, err error) {
+		err = scan(&m.Name, &m.ID)
+		return m, err
 	})
 	if err != nil || len(full) == 0 {
 		return err
 	}
-	list, _ := json.Marshal(full) // cannot fail for strings
-	_, err = tx.Exec(ctx, "trim", string(h.box), string(list), maxAttempts)
+	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(full), maxAttempts)
 	return err
 }
 

@@ -3,7 +3,6 @@ package activity
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"slices"
 	"time"
 
@@ -79,14 +78,7 @@ func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 }
 
 func (p *PublishErrors) exec(ctx context.Context, statement string, values any) error {
-	list, err := json.Marshal(values)
-	if err != nil {
-		return err
-	}
-	return p.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		_, err := tx.Exec(ctx, statement, string(list))
-		return err
-	}, uow.At(sql.LevelReadCommitted))
+	return p.feature.Exec(ctx, statement, []any{sqlrun.JSON(values)}, uow.At(sql.LevelReadCommitted))
 }
 
 // Purge deletes obsolete errors; see [optional.Sweeper.Sweep].

@@ -80,15 +80,9 @@ func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 
 // writeReport stores the report of h in the transaction of ctx.
 func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
-	timeouts, err := json.Marshal(append([]string{}, h.Report.Timeouts...))
-	if err != nil {
-		return err
-	}
+	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...))
 	return r.withReports(func() error {
-		return r.reports.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			_, err := tx.Exec(ctx, "write", h.ID, h.Report.Forwards, h.Report.Standalone, string(timeouts))
-			return err
-		})
+		return r.reports.Exec(ctx, "write", []any{h.ID, h.Report.Forwards, h.Report.Standalone, timeouts})
 	})
 }
 
@@ -96,11 +90,7 @@ func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
 func (r *Routers) deleteOrphans(ctx context.Context) error {
 	return optional.IgnoreUnsupported(r.withReports(func() error {
 		return r.reports.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			var ids []string
-			err := tx.Each(ctx, "lock_orphans", []any{2 * pruneChunk}, func(scan sqlrun.Scan) error {
-				ids = append(ids, "")
-				return scan(&ids[len(ids)-1])
-			})
+			ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])
 			for i := 0; err == nil && i < len(ids); i++ {
 				_, err = tx.Exec(ctx, "delete", ids[i])
 			}

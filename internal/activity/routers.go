@@ -91,10 +91,7 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 	if h.Standalone() && r.LacksReports() {
 		return errors.ErrUnsupported
 	}
-	consumers, err := json.Marshal(append([]string{}, h.Consumers...))
-	if err != nil {
-		return err
-	}
+	consumers := sqlrun.JSON(append([]string{}, h.Consumers...))
 	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		done.sent.Store(true)
 		if h.Report != nil {
@@ -104,7 +101,7 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 				return err
 			}
 		}
-		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, string(consumers), h.PurgeLag.Microseconds())
+		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds())
 		if err != nil || !prune {
 			return err
 		}
@@ -113,12 +110,7 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 }
 
 func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
-	var all []Heartbeat
-	err := tx.Each(ctx, "read", []any{routersRead}, func(scan sqlrun.Scan) error {
-		h, err := scanHeartbeat(scan)
-		all = append(all, h)
-		return err
-	})
+	all, err := sqlrun.All(ctx, tx.Runner, "read", []any{routersRead}, func(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) })
 	if err != nil || !slices.ContainsFunc(all, func(h Heartbeat) bool { return !h.Live() }) {
 		return err
 	}

@@ -3,7 +3,6 @@ package activity
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
@@ -33,15 +32,8 @@ func (t *Table) add(ctx context.Context, snapshots map[string]snapshot) error {
 	for name, s := range snapshots {
 		entries = append(entries, entry{boxOf(name), name, s.counts[Processed], s.counts[Failed], s.counts[Dead], time.Since(s.at).Microseconds()})
 	}
-	list, err := json.Marshal(entries)
-	if err != nil {
-		return err
-	}
 	// At a stricter level, replicas that update the same rows would abort each other.
-	return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		_, err := tx.Exec(ctx, "add", string(list))
-		return err
-	}, uow.At(sql.LevelReadCommitted))
+	return t.feature.Exec(ctx, "add", []any{sqlrun.JSON(entries)}, uow.At(sql.LevelReadCommitted))
 }
 
 // Range is a number of consecutive periods, the last of which is still in progress.

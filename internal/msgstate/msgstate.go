@@ -4,7 +4,6 @@ package msgstate
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -58,11 +57,7 @@ func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
 	if r == nil || len(seqs) == 0 {
 		return nil
 	}
-	list, _ := json.Marshal(seqs) // cannot fail
-	blocked, err := optional.Query(ctx, r.feature, string(r.box)+"_blocked", []any{string(list)}, func(scan sqlrun.Scan) (seq int64, err error) {
-		err = scan(&seq)
-		return seq, err
-	})
+	blocked, err := optional.Query(ctx, r.feature, string(r.box)+"_blocked", []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
 	if optional.IgnoreUnsupported(err) != nil {
 		return fmt.Errorf("read ordering keys: %w", err)
 	}

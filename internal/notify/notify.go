@@ -88,18 +88,6 @@ func New(cfg Config) *Notifier {
 	return n
 }
 
-// Holder lets a unit of work carry a Notifier without exporting it; see [Of].
-type Holder struct{ n *Notifier }
-
-// Hold returns a Holder of n.
-func Hold(n *Notifier) Holder { return Holder{n} }
-
-func (h Holder) notifier() *Notifier { return h.n }
-
-// Of returns the notifier of a unit of work, which must not be nil. It returns nil if notifications
-// are off.
-func Of(work interface{ notifier() *Notifier }) *Notifier { return work.notifier() }
-
 // Announce notifies the watchers of the queues in the background. Call it after the commit: NOTIFY
 // inside a transaction takes a server-wide lock until that transaction has committed.
 //

@@ -3,7 +3,6 @@ package optional
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync/atomic"
@@ -59,14 +58,12 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 		}
 	}
 	for seqs := range slices.Chunk(gone, maxChunk) {
-		list, _ := json.Marshal(seqs) // cannot fail for integers
+		list := sqlrun.JSON(seqs)
 		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
-			if tx.Has("purge_stripped") { // rows that remain only for their marks
-				if _, err := tx.Exec(ctx, "purge_stripped", string(list)); err != nil {
-					return err
-				}
+			if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil { // rows that remain only for their marks
+				return err
 			}
-			_, err := tx.Exec(ctx, "purge", string(list))
+			_, err := tx.Exec(ctx, "purge", list)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {

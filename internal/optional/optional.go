@@ -85,6 +85,14 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 	return f.classify(f.work.Do(ctx, db.WithoutScans(run), append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)...))
 }
 
+// Exec runs one statement with [Feature.Do].
+func (f *Feature) Exec(ctx context.Context, name string, args []any, opts ...uow.Option) error {
+	return f.Do(ctx, func(ctx context.Context, tx Tx) error {
+		_, err := tx.Exec(ctx, name, args...)
+		return err
+	}, opts...)
+}
+
 // Require is like [Tx.Require], in a read-only transaction if ctx carries none.
 func (f *Feature) Require(ctx context.Context) error {
 	return f.Do(ctx, func(ctx context.Context, tx Tx) error { return tx.Require(ctx) }, uow.ReadOnly())

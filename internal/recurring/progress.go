@@ -89,8 +89,5 @@ func (t tables) define(ctx context.Context, schedule string, d definition) error
 	if !d.since.IsZero() {
 		since = d.since.UnixMicro()
 	}
-	return t.recurring.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		_, err := tx.Exec(ctx, "define", schedule, d.name, d.cron, d.zone, d.topic, d.payload, since)
-		return err
-	}, uow.At(sql.LevelReadCommitted))
+	return t.recurring.Exec(ctx, "define", []any{schedule, d.name, d.cron, d.zone, d.topic, d.payload, since}, uow.At(sql.LevelReadCommitted))
 }

@@ -160,3 +160,24 @@ func (r *Runner) OwnPlain(ctx context.Context, fn func(context.Context) error, o
 func (r *Runner) Read(ctx context.Context, fn func(context.Context) error) error {
 	return r.Own(ctx, fn, uow.ReadOnly())
 }
+
+// OwnExec is like [Runner.Exec], in a new transaction. It begins none for [Skip].
+func (r *Runner) OwnExec(ctx context.Context, name string, args ...any) (n int64, err error) {
+	if name == Skip {
+		return 0, nil
+	}
+	err = r.Own(ctx, func(ctx context.Context) (err error) {
+		n, err = r.Exec(ctx, name, args...)
+		return err
+	})
+	return n, err
+}
+
+// ReadRow is like [Runner.Row], in a new read-only transaction.
+func (r *Runner) ReadRow(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+	err = r.Read(ctx, func(ctx context.Context) (err error) {
+		found, err = r.Row(ctx, name, args, dest...)
+		return err
+	})
+	return found, err
+}

@@ -1,0 +1,43 @@
+package sqlrun
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// JSON encodes a statement's argument, such as a list of rows. value must consist of strings, integers
+// and booleans, which always encode.
+func JSON(value any) string {
+	text, err := json.Marshal(value)
+	if err != nil {
+		panic(err)
+	}
+	return string(text)
+}
+
+// Column converts a row that has one column.
+func Column[T any](scan Scan) (value T, err error) {
+	err = scan(&value)
+	return value, err
+}
+
+// All runs a statement in the transaction of ctx, and returns its converted rows.
+func All[T any](ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error)) (all []T, err error) {
+	err = r.Each(ctx, name, args, func(scan Scan) error {
+		value, err := convert(scan)
+		all = append(all, value)
+		return err
+	})
+	return all, err
+}
+
+// OwnAll is like [All], in a new transaction; see [Runner.Own].
+func OwnAll[T any](ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option) (all []T, err error) {
+	err = r.Own(ctx, func(ctx context.Context) (err error) {
+		all, err = All(ctx, r, name, args, convert)
+		return err
+	}, opts...)
+	return all, err
+}
