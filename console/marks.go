@@ -2,11 +2,11 @@ package console
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 // readMarks sets the marks of rows, which come from one list, with at most one query. It sets none
@@ -29,9 +29,9 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 	var statement, list string
 	switch {
 	case len(seqs) > 0:
-		statement, list = b.name+"_marks", jsonList(seqs)
+		statement, list = b.name+"_marks", sqlrun.JSON(seqs)
 	case len(names) > 0:
-		statement, list = "handled_marks", jsonList(names)
+		statement, list = "handled_marks", sqlrun.JSON(names)
 	default:
 		return nil
 	}
@@ -47,10 +47,4 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 		}
 	}
 	return err
-}
-
-// jsonList encodes a list argument of a statement.
-func jsonList[T any](values []T) string {
-	list, _ := json.Marshal(values) // cannot fail: the callers pass numbers and strings
-	return string(list)
 }

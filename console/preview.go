@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 )
 
 const (
@@ -45,7 +47,7 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 	if !payloads(a) || len(seqs) == 0 || !b.hasPreviews {
 		return nil, nil
 	}
-	args := []any{jsonList(seqs), previewBytes, previewLargest, false}
+	args := []any{sqlrun.JSON(seqs), previewBytes, previewLargest, false}
 	if c.cfg.Payload != nil {
 		args = []any{args[0], previewWhole, previewWhole, true}
 	}

@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -127,7 +126,7 @@ func (s *sqlDedup) deduplicate(ctx context.Context, key inbox.Key, opts delivery
 		case s.db.Work().Class(err) == dialect.LockTimeout:
 			return inbox.InFlight, 0, nil
 		case err != nil:
-			return inbox.InFlight, 0, fmt.Errorf("inboxstore: begin: %w", err)
+			return inbox.InFlight, 0, wrap("begin", err)
 		case stale:
 			return inbox.InFlight, 0, nil
 		case state == stateFresh:
@@ -226,7 +225,7 @@ func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
 		return err
 	})
 	if err != nil {
-		return false, fmt.Errorf("inboxstore: abandon: %w", err)
+		return false, wrap("abandon", err)
 	}
 	return !found || state == stateAccepted || state == stateLeased, nil
 }
@@ -257,7 +256,7 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 	case errors.Is(err, errors.ErrUnsupported):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("inboxstore: check for a duplicate: %w", err)
+		return false, wrap("check for a duplicate", err)
 	}
 	if handled(state) {
 		inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})

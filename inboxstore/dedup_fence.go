@@ -88,7 +88,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	}()
 	current, err := s.complete(ctx, leases)
 	if err != nil {
-		return outcomes, fmt.Errorf("inboxstore: mark a message stored with Accept as processed: %w", err)
+		return outcomes, wrap("mark a message stored with Accept as processed", err)
 	}
 	for i, c := range claims {
 		if !current[c.lease.Seq] {

@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
@@ -41,7 +40,7 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 		return err
 	})
 	if err != nil {
-		return false, fmt.Errorf("inboxstore: record the consumer's name: %w", err)
+		return false, wrap("record the consumer's name", err)
 	}
 	if kept {
 		s.formerNames.Store(consumer, former)
@@ -101,7 +100,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 		err = s.db.Fallback(sqlrun.IfRetryable, err, readState)
 	}
 	if err != nil {
-		return false, fmt.Errorf("inboxstore: check for a duplicate under the former consumer name: %w", err)
+		return false, wrap("check for a duplicate under the former consumer name", err)
 	}
 	return seen, nil
 }

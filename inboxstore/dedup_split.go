@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -35,7 +34,7 @@ func (s *sqlDedup) copySplitMark(ctx context.Context, former, consumer string) e
 func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
 	var state string
 	if err := peekRow(ctx, p.dedup.db, "exists", []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}, &state); err != nil {
-		return false, fmt.Errorf("inboxstore: check for split messages: %w", err)
+		return false, wrap("check for split messages", err)
 	}
 	return state != "", nil
 }

@@ -28,10 +28,10 @@ type sqlOperator struct {
 
 // operatorStatements holds the statements that differ between dialects; see dialect/statements.go.
 type operatorStatements struct {
-	retryNow, readEdited, lockWait      string
-	scanStored, payload, insertStripped string // inbox_erase.sql
-	lockStored, writers                 string // inbox_forget.sql
-	unclaim, extendGrace, scanProcessed bool
+	listWaiting, retryNow, readEdited, lockWait string
+	scanStored, payload, insertStripped         string // inbox_erase.sql
+	lockStored, writers                         string // inbox_forget.sql
+	unclaim, extendGrace, scanProcessed         bool
 
 	// Each error is nil unless the dialect cannot support the command.
 	noFind, noEdit, noGroups, noForget, noClock error
@@ -45,7 +45,8 @@ func newSQLOperator(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, retries
 		erasing: optional.New(work, "inbox_erase.sql"), forgetting: optional.New(work, "inbox_forget.sql"), grace: optional.New(work, "failures.sql"),
 	}
 	s.sql = operatorStatements{
-		retryNow: db.Choose("retry_now"), readEdited: db.Choose("read_as_was"), lockWait: facts.marks.Choose("lock_wait"),
+		listWaiting: db.Choose("list_postponed"), retryNow: db.Choose("retry_now"),
+		readEdited: db.Choose("read_as_was"), lockWait: facts.marks.Choose("lock_wait"),
 		scanStored: s.erasing.Choose("scan_messages", "scan_stored"), payload: s.erasing.Choose("payload"),
 		lockStored: s.forgetting.Choose("lock_stored"), writers: s.forgetting.Choose("writers"),
 		unclaim: facts.marks.Has("unclaim"), extendGrace: db.Has("extend_grace"), scanProcessed: s.erasing.Has("scan_processed"),

@@ -125,9 +125,9 @@ func (r changeRequest) changed(state inbox.State) inbox.ChangeResult {
 
 func (r changeRequest) wrap(err error) error {
 	if r.cancel {
-		return fmt.Errorf("inboxstore: cancel: %w", err)
+		return wrap("cancel", err)
 	}
-	return fmt.Errorf("inboxstore: reschedule: %w", err)
+	return wrap("reschedule", err)
 }
 
 // isChangeable reports whether a message in this state can be canceled or rescheduled.

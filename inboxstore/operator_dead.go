@@ -95,10 +95,7 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 	}
 	rows, err := inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) { return s.operator.listDead(ctx, f, false) },
 		func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
-	if err != nil {
-		return nil, fmt.Errorf("inboxstore: list dead messages: %w", err)
-	}
-	return rows, nil
+	return rows, wrap("list dead messages", err)
 }
 
 // ReadDead returns the dead message with row number seq, including its payload, or [ErrNoRow].
@@ -109,7 +106,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	rows, err := s.operator.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
 	case err != nil:
-		return DeadRow{}, fmt.Errorf("inboxstore: read dead message: %w", err)
+		return DeadRow{}, wrap("read dead message", err)
 	case len(rows) == 0 || rows[0].Seq != seq:
 		return DeadRow{}, ErrNoRow
 	}
@@ -117,9 +114,6 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 }
 
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
-	if err := f.prepare(); err != nil {
-		return nil, err
-	}
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	return sqlrun.OwnAll(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())
 }
@@ -245,7 +239,7 @@ func (s *sqlOperator) operateDead(ctx context.Context, seqs []int64, operation d
 		total.Changed += len(changed)
 		consumers = append(consumers, changed...)
 		if err != nil {
-			return total, consumers, fmt.Errorf("inboxstore: change stored messages: %w", err)
+			return total, consumers, wrap("change stored messages", err)
 		}
 	}
 	slices.Sort(consumers)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -12,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Edit describes the changes that [Store.EditDead] applies to a dead message.
@@ -49,7 +49,7 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 	case errors.Is(err, errNotReplayable), s.db.Work().Class(err) == dialect.LockTimeout:
 		return changed, nil
 	case err != nil:
-		return changed, fmt.Errorf("inboxstore: edit: %w", err)
+		return changed, wrap("edit", err)
 	}
 	changed.Changed = 1
 	s.queue.wakeEverywhere(ctx, consumers[0])
@@ -127,19 +127,13 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 }
 
 func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
-	var row EditedRow
-	found := false
-	err := s.db.Read(ctx, func(ctx context.Context) error {
-		return s.db.Each(ctx, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, func(scan sqlrun.Scan) (err error) {
-			row.DeadRow, err = scanDead(scan)
-			row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
-			return err
-		})
-	})
-	switch {
-	case err != nil:
-		return row, fmt.Errorf("inboxstore: read original of edited message: %w", err)
-	case !found:
+	rows, err := sqlrun.OwnAll(ctx, s.db, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
+	if len(rows) == 0 {
+		return EditedRow{}, cmp.Or(wrap("read original of edited message", err), ErrNoRow)
+	}
+	row := EditedRow{DeadRow: rows[0]}
+	var found bool
+	if row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError); !found {
 		return row, ErrNoRow
 	}
 	return row, nil

@@ -112,10 +112,7 @@ func (p *eraseProgress) result(err error) (inbox.EraseResult, error) {
 	if err == nil && p.locked > 0 {
 		err = fmt.Errorf("running handlers or other transactions lock %d of the messages; repeat the erasure when they have finished: %w", p.locked, inbox.ErrInFlight)
 	}
-	if err != nil {
-		err = fmt.Errorf("inboxstore: erase: %w", err)
-	}
-	return p.total, err
+	return p.total, wrap("erase", err)
 }
 
 // A handler can erase its own tenant. Erase cannot wait for that handler, and must not cancel its

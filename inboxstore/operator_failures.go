@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -58,7 +57,7 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 		})
 	})
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: list failures: %w", err)
+		return nil, wrap("list failures", err)
 	}
 	return found, nil
 }
@@ -83,10 +82,7 @@ func (s *Store) Attempts(ctx context.Context, consumer, messageID string) ([]inb
 		return nil, err
 	}
 	attempts, err := s.retries.failures.history.Attempts(ctx, "consumer", consumer, messageID)
-	if err != nil {
-		return nil, fmt.Errorf("inboxstore: read attempts: %w", err)
-	}
-	return attempts, nil
+	return attempts, wrap("read attempts", err)
 }
 
 // FailureGroups groups dead and retrying messages by consumer and by similar errors. To list,
@@ -131,7 +127,7 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 		})
 	}
 	if err != nil {
-		return found, fmt.Errorf("inboxstore: failure groups: %w", err)
+		return found, wrap("failure groups", err)
 	}
 	var groups fingerprint.Groups
 	for _, f := range slices.Concat(dead.all, latestFailures(failing.all)) {

@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
@@ -74,7 +73,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 		err = s.db.Read(ctx, find)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: find: %w", err)
+		return nil, wrap("find", err)
 	}
 	return found, nil
 }

@@ -31,10 +31,8 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 	if err := checkPause(s.Validate(), p.Name); err != nil {
 		return false, err
 	}
-	if changed, err = s.operator.pauses.Pause(ctx, p); err != nil {
-		return false, fmt.Errorf("inboxstore: pause consumer: %w", err)
-	}
-	return changed, nil
+	changed, err = s.operator.pauses.Pause(ctx, p)
+	return changed, wrap("pause consumer", err)
 }
 
 // Resume ends the pause of a consumer, and reports whether it was paused. See [Store.Pause].
@@ -55,10 +53,8 @@ func (s *Store) Resume(ctx context.Context, consumer string) (changed bool, err 
 	if err := checkPause(s.Validate(), consumer); err != nil {
 		return false, err
 	}
-	if changed, err = s.operator.resume(ctx, consumer); err != nil {
-		return false, fmt.Errorf("inboxstore: resume consumer: %w", err)
-	}
-	return changed, nil
+	changed, err = s.operator.resume(ctx, consumer)
+	return changed, wrap("resume consumer", err)
 }
 
 // Pauses returns the paused consumers, sorted by name. See [Store.Pause].
@@ -67,10 +63,7 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 		return nil, err
 	}
 	list, err := s.operator.pauses.Pauses(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("inboxstore: read pauses: %w", err)
-	}
-	return list, nil
+	return list, wrap("read pauses", err)
 }
 
 // checkPause returns the store's error, if there is one, or else the error for an invalid name.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -73,15 +72,9 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 const blockedErrorText = msgstate.NoError
 
 func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
-	if err := f.prepare(); err != nil || !s.retries.hasQueue {
-		return nil, err
-	}
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
-	found, err = sqlrun.OwnAll(ctx, s.db, "list_postponed", args, scanWaiting, uow.ReadOnly())
-	if err != nil {
-		return nil, fmt.Errorf("inboxstore: list retrying messages: %w", err)
-	}
-	return found, nil
+	found, err = sqlrun.OwnAll(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())
+	return found, wrap("list retrying messages", err)
 }
 
 func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
@@ -157,7 +150,7 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 			consumers[consumer] = true
 		}
 		if err != nil {
-			return total, fmt.Errorf("inboxstore: mark retrying message as dead: %w", err)
+			return total, wrap("mark retrying message as dead", err)
 		}
 	}
 	return total, nil

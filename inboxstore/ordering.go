@@ -62,7 +62,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	}
 	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
 	if err != nil {
-		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
+		return false, false, wrap("check the ordering key", err)
 	}
 	if unaffected || head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
 		return false, false, nil // the usual case takes one round trip
@@ -76,7 +76,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 		return err
 	})
 	if err != nil {
-		return false, false, fmt.Errorf("inboxstore: check the ordering key: %w", err)
+		return false, false, wrap("check the ordering key", err)
 	}
 	for _, l := range s.listeners.of(p.Key.Consumer) {
 		l.drained.Store(false)
@@ -170,7 +170,7 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 
 func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
 	if err := s.db.Own(ctx, func(ctx context.Context) error { return s.retries.rows.deleteRetry(ctx, key) }); err != nil {
-		return fmt.Errorf("inboxstore: delete retry: %w", err)
+		return wrap("delete retry", err)
 	}
 	s.listeners.wake(key.Consumer)
 	return nil

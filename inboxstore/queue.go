@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 
@@ -40,15 +39,15 @@ type sqlQueue struct {
 
 // queueStatements holds the statements that differ between dialects; see dialect/statements.go.
 type queueStatements struct {
-	beforePoll                                                 string
-	poll, firstKeyed, countQueues, countRetrying, countByTopic bool
+	beforePoll, countRetrying, countByTopic string
+	poll, firstKeyed, countQueues           bool
 }
 
 func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, facts *sqlFacts) *sqlQueue {
 	s := &sqlQueue{db: db, dedup: dedup, facts: facts, stored: stored, expiries: newExpiries(db.Work()), subs: map[string]*outboxstore.Store{}}
 	s.sql = queueStatements{
 		beforePoll: db.Choose("before_poll"), poll: db.Has("poll"), firstKeyed: db.Has("first_keyed"),
-		countQueues: db.Has("count_queues"), countRetrying: db.Has("count_retrying"), countByTopic: db.Has("count_by_topic"),
+		countQueues: db.Has("count_queues"), countRetrying: db.Choose("count_retrying"), countByTopic: db.Choose("count_by_topic"),
 	}
 	s.listeners.wakeAccepted = func(consumer string) { s.of(consumer).WakeUp() }
 	s.startOnce = s.startUnrecorded
@@ -94,7 +93,7 @@ func (s *sqlQueue) appendStored(ctx context.Context, consumer string, envelopes 
 		err = s.hideErased(ctx, results)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: accept: %w", err)
+		return nil, wrap("accept", err)
 	}
 	return results, nil
 }
@@ -170,7 +169,7 @@ func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _
 	}
 	seqs, err := q.queue.completeOwn(ctx, leases)
 	if err != nil {
-		return 0, fmt.Errorf("inboxstore: complete: %w", err)
+		return 0, wrap("complete", err)
 	}
 	lost := &outboxstore.LeaseLostError{Op: "complete", Asked: len(leases)}
 	for _, l := range leases {
@@ -242,7 +241,7 @@ func (s *sqlQueue) recordStart(ctx context.Context, held *claim) (current bool, 
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {
-		return false, fmt.Errorf("inboxstore: start a delivery: %w", err)
+		return false, wrap("start a delivery", err)
 	}
 	return current, nil
 }

@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"slices"
 	"time"
 
@@ -59,10 +58,7 @@ func stored(ctx context.Context, store counter, consumer string) (Stored, time.D
 
 // countRetrying counts the accepted messages that are retrying.
 func (s *sqlQueue) countRetrying(ctx context.Context, consumer string) (n int64, err error) {
-	if !s.sql.countRetrying {
-		return 0, nil
-	}
-	_, err = s.db.ReadRow(ctx, "count_retrying", []any{consumer, outboxstore.StatsLimit}, &n)
+	_, err = s.db.ReadRow(ctx, s.sql.countRetrying, []any{consumer, outboxstore.StatsLimit}, &n)
 	return n, err
 }
 
@@ -78,7 +74,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
 	names, err = sqlrun.OwnAll(ctx, s.db, "consumers", nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: list consumers: %w", err)
+		return nil, wrap("list consumers", err)
 	}
 	for i, name := range names {
 		names[i], _ = rowformat.OriginalOwner(rowformat.Consumer(name))
@@ -91,10 +87,7 @@ func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err err
 // messages, or the name of its retry queue.
 func (s *sqlQueue) stats(ctx context.Context, consumer string) (outboxstore.Stats, error) {
 	stats, err := s.of(consumer).Stats(ctx)
-	if err != nil {
-		return stats, fmt.Errorf("inboxstore: count stored messages: %w", err)
-	}
-	return stats, nil
+	return stats, wrap("count stored messages", err)
 }
 
 // queueCounts is a store whose counts were read in advance. It queries the store only for the

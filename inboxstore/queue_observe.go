@@ -3,7 +3,6 @@ package inboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -130,7 +129,7 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 	for _, consumer := range consumers {
 		backlog, err := s.queue.backlogOf(ctx, counts, consumer)
 		if err != nil {
-			return nil, fmt.Errorf("inboxstore: backlog: %w", err)
+			return nil, wrap("backlog", err)
 		}
 		all = append(all, backlog...)
 	}
@@ -151,8 +150,8 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 	if leased {
 		rest.Stalled = 0
 	}
-	if rest.Pending+rest.Dead > 0 && s.sql.countByTopic {
-		byTopic, err = sqlrun.OwnAll(ctx, s.db, "count_by_topic", []any{consumer, outboxstore.StatsLimit}, func(scan sqlrun.Scan) (Backlog, error) {
+	if rest.Pending+rest.Dead > 0 {
+		byTopic, err = sqlrun.OwnAll(ctx, s.db, s.sql.countByTopic, []any{consumer, outboxstore.StatsLimit}, func(scan sqlrun.Scan) (Backlog, error) {
 			b := rest
 			err := scan(&b.Topic, &b.Pending, &b.Dead)
 			return b, err

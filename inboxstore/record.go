@@ -1,6 +1,8 @@
 package inboxstore
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
@@ -199,4 +202,52 @@ func (r *record) decode() {
 	if json.Unmarshal([]byte(r.stored), new(map[string]string)) != nil {
 		r.undecodable = r.stored
 	}
+}
+
+func (r *record) copy() ident.Copy {
+	return ident.Copy{Origin: r.origin, Key: r.key, Message: r.message, Failed: r.attempts > 0 || r.lastError.Valid || r.state == recordDead, KeepPayloads: r.keepPayloads}
+}
+
+// compare returns the verdict on storing r in the row of known, which may be nil. It returns
+// [delivery.ErrIDTaken] if r needs a separate row.
+func (r *record) compare(known *record) (ident.Verdict, error) {
+	if known == nil || r.direct {
+		return ident.Replace, nil
+	}
+	verdict := ident.Compare(known.copy(), r.copy(), r.ids)
+	if verdict == ident.Apart && ident.IsSecondPayload(known.copy(), r.copy()) {
+		return verdict, delivery.ErrSecondPayload
+	}
+	if verdict == ident.Apart {
+		return verdict, delivery.ErrIDTaken
+	}
+	return verdict, nil
+}
+
+// repeats implements [delivery.Queueing.KeepIdentical]. known may be nil.
+func (r *record) repeats(known *record, how delivery.Queueing) bool {
+	return how.KeepIdentical && r.isUnchanged(known) && (!how.OnlyAhead || known.origin.AheadOfOffset)
+}
+
+// isUnchanged reports whether r has the content of known, which may be nil.
+func (r *record) isUnchanged(known *record) bool {
+	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
+}
+
+// inheritKey gives r the tenant and idempotency key of the row that it replaces, if r has none and
+// the payload is unchanged. Otherwise a replay would not recognize that another message with the key
+// was processed, and an erasure by tenant would miss the row. known may be nil.
+func (r *record) inheritKey(known *record) {
+	if known == nil || !bytes.Equal(known.message.Payload, r.message.Payload) {
+		return
+	}
+	if r.key.IdempotencyKey != "" { // the producer may have corrected it
+		return
+	}
+	if known.confirmedKey().IdempotencyKey == "" {
+		r.key.Tenant = cmp.Or(r.key.Tenant, known.key.Tenant)
+		return
+	}
+	r.key.Tenant, r.key.IdempotencyKey = known.key.Tenant, known.key.IdempotencyKey
+	r.origin.KeyConfirmed, r.origin.RecomputeKey, r.origin.KeyFromMessage = true, false, false
 }

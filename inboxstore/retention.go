@@ -91,21 +91,25 @@ func (s *Store) Purge(ctx context.Context, keep Retention, limit int) (int64, er
 
 func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (int64, error) {
 	if err := purge.Numbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
-		return 0, fmt.Errorf("inboxstore: purge sequence numbers: %w", err)
+		return 0, wrap("purge sequence numbers", err)
 	}
 	total, err := s.series.Purge(ctx, s.kinds(keep), limit)
 	if err != nil {
 		return total, fmt.Errorf("inboxstore: %w", err)
 	}
+	last := total < int64(limit) // this call ends a series of purges
 	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
-		if err := s.sweeper.Sweep(ctx, s.marks, limit, total < int64(limit)); err != nil {
-			return total, fmt.Errorf("inboxstore: purge marks: %w", err)
+		if err := s.sweeper.Sweep(ctx, s.marks, limit, last); err != nil {
+			return total, wrap("purge marks", err)
 		}
-		if err := s.expiries.purge(ctx, limit, total < int64(limit)); err != nil {
-			return total, fmt.Errorf("inboxstore: purge the counts of expired leases: %w", err)
+		if err := s.expiries.purge(ctx, limit, last); err != nil {
+			return total, wrap("purge the counts of expired leases", err)
 		}
 	}
-	return total, s.purgeHistory(ctx, keep, limit, total)
+	if !last {
+		return total, nil
+	}
+	return total, wrap("purge history", s.history.Purge(ctx, keep.Dead, limit))
 }
 
 func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
@@ -131,12 +135,8 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 }
 
 // lag returns how far the oldest deletable row is past its retention.
-func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
-	err = s.db.Read(ctx, func(ctx context.Context) (err error) {
-		lag, err = s.series.Lag(ctx, s.sql.db, s.kinds(Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}))
-		return err
-	})
-	return lag, err
+func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
+	return s.series.Lag(ctx, s.sql.db, s.kinds(Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}))
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
@@ -231,18 +231,6 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 		return s.sql.deleteStored(ctx, c, recordProcessed)
 	}
 	return n, err
-}
-
-// purgeHistory deletes expired activity counts and attempt errors. It waits for the last call of a
-// series of purges, which is the call that has deleted fewer than limit rows.
-func (s *sqlRetention) purgeHistory(ctx context.Context, keep Retention, limit int, deleted int64) error {
-	if deleted >= int64(limit) {
-		return nil
-	}
-	if err := s.history.Purge(ctx, keep.Dead, limit); err != nil {
-		return fmt.Errorf("inboxstore: purge history: %w", err)
-	}
-	return nil
 }
 
 // protectedKeys returns the inbox rows that must outlive r, because a purge would not delete r

@@ -135,7 +135,7 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 		return s.failures.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)
 	})
 	if err != nil {
-		return 0, 0, fmt.Errorf("inboxstore: schedule retry: %w", err)
+		return 0, 0, wrap("schedule retry", err)
 	}
 	if wait > 0 {
 		s.queue.listeners.scheduled(held, r, wait)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -70,7 +69,7 @@ func (s *sqlFailures) fail(ctx context.Context, f inbox.Failure) (attempts int, 
 		return s.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, opts, text)
 	}, s.options...)
 	if err != nil {
-		return 0, fmt.Errorf("inboxstore: count failure: %w", err)
+		return 0, wrap("count failure", err)
 	}
 	return attempts, nil
 }
@@ -145,10 +144,7 @@ func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string) e
 		}
 		return err
 	})
-	if err != nil {
-		return fmt.Errorf("inboxstore: decrement failure count: %w", err)
-	}
-	return nil
+	return wrap("decrement failure count", err)
 }
 
 // Forget resets the failure count of a message and deletes its last error.
@@ -160,10 +156,8 @@ func (s *Store) Forget(ctx context.Context, consumer, messageID string) error {
 }
 
 func (s *sqlFailures) forget(ctx context.Context, consumer, messageID string) error {
-	if _, err := s.db.OwnExec(ctx, "forget", consumer, messageID); err != nil {
-		return fmt.Errorf("inboxstore: reset failure count: %w", err)
-	}
-	return nil
+	_, err := s.db.OwnExec(ctx, "forget", consumer, messageID)
+	return wrap("reset failure count", err)
 }
 
 // countPostponed counts the failure of a message that is about to be postponed, and returns the number
@@ -194,7 +188,7 @@ func findFailureCount(ctx context.Context, store *components, l Lookup) ([]inbox
 		n = max(n, other)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("inboxstore: read failure count: %w", err)
+		return nil, wrap("read failure count", err)
 	}
 	return []inbox.Finding{{State: inbox.StateFailing, Consumer: l.Consumer, MessageID: l.MessageID, Attempts: n}}, nil
 }

@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
@@ -70,7 +69,7 @@ func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease,
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
 	if _, err := q.db.OwnExec(ctx, "retried", wireLeases(leases)); err != nil {
-		return 0, fmt.Errorf("inboxstore: complete: %w", err)
+		return 0, wrap("complete", err)
 	}
 	return len(leases), nil
 }

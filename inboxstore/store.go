@@ -8,10 +8,9 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -157,7 +156,7 @@ func (s *Store) Check(ctx context.Context) error {
 	})
 	switch {
 	case err != nil:
-		err = engine.Explain(ctx, s.work.Dialect(), s.readText, err)
+		err = backend.Of(s.work).ExplainEngine(ctx, err)
 		return fmt.Errorf("inboxstore: cannot read the isolation level or table settings; check that the database matches dialect %s: %w", s.work.Dialect().Name, err)
 	case problem != "":
 		return errors.New("inboxstore: the table " + problem)
@@ -169,17 +168,10 @@ func (s *Store) Check(ctx context.Context) error {
 	return nil
 }
 
-// readText is an [engine.Reader].
-func (s *Store) readText(ctx context.Context, query string, text *string) error {
-	return s.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
-		conn, err := s.work.Conn(ctx)
-		if err != nil {
-			return err
-		}
-		rows, err := conn.Query(ctx, query)
-		if err != nil {
-			return err
-		}
-		return sqlrows.Each(rows, func(scan sqlrows.Scan) error { return scan(text) })
-	}, uow.ReadOnly())
+// wrap adds the operation to err, unless err is nil.
+func wrap(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("inboxstore: %s: %w", op, err)
 }

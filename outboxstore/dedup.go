@@ -120,13 +120,13 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		// rolled back, the next iteration inserts the envelope again.
 		open, err = d.find(ctx, b, collided)
 		if err != nil {
-			return nil, fmt.Errorf("outboxstore: append: read duplicate rows: %w", err)
+			return nil, wrap("append: read duplicate rows", err)
 		}
 	}
 	b.repeat()
 	duplicate := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
 	if err := applyMarks(ctx, d.marks, b.results, duplicate, (*Result).applyMark); err != nil {
-		return nil, fmt.Errorf("outboxstore: append: %w", err)
+		return nil, wrap("append", err)
 	}
 	if err := d.ordering.wakeAfterCommit(ctx, b.envelopes, b.due, d.ordering.rewindKeys(b.results)); err != nil {
 		return nil, err

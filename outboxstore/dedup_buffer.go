@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -177,7 +176,7 @@ func (o *sharedOutput) Flush() error {
 	if marker != 0 {
 		var last int64
 		if err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) }); err != nil {
-			return fmt.Errorf("outboxstore: append: %w", err)
+			return wrap("append", err)
 		}
 		if last != marker {
 			return errOutputOvertaken

@@ -59,3 +59,11 @@ func (e *LeaseLostError) Error() string {
 
 // Unwrap returns [ErrLeaseLost].
 func (e *LeaseLostError) Unwrap() error { return ErrLeaseLost }
+
+// wrap adds the operation to err, unless err is nil.
+func wrap(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("outboxstore: %s: %w", op, err)
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -50,10 +49,7 @@ func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseRe
 	if x.result.Canceled > 0 && !e.DryRun {
 		o.ordering.wakeEverywhere(ctx) // ordering keys may be unblocked
 	}
-	if err != nil {
-		return x.result, fmt.Errorf("outboxstore: erase: %w", err)
-	}
-	return x.result, nil
+	return x.result, wrap("erase", err)
 }
 
 const (
@@ -335,10 +331,7 @@ func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasur
 		return err
 	}
 	err := (&eraser{operator: &s.operator, Erasure: e}).readSources(ctx, sources)
-	if err != nil {
-		return fmt.Errorf("outboxstore: erase: %w", err)
-	}
-	return nil
+	return wrap("erase", err)
 }
 
 // readSources reads the tenant's selected messages, so that the inbox can recognize their copies.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -44,7 +43,7 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 		err = o.states.Explain(ctx, found)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("outboxstore: find: %w", err)
+		return nil, wrap("find", err)
 	}
 	return found, nil
 }
@@ -74,7 +73,7 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 		err = o.db.Work().Do(ctx, o.db.Borrowed(find), uow.ReadOnly(), uow.Retry(sqlrun.Retries))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("outboxstore: find: %w", err)
+		return nil, wrap("find", err)
 	}
 	return found, nil
 }
@@ -182,10 +181,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 	if err == nil && o.table.isOutbox() && (attempted || found.MoreFailing) {
 		found, err = o.publishErrors.AddTo(uow.Detach(ctx), found, rows, filter.selectsFailure)
 	}
-	if err != nil {
-		return found, fmt.Errorf("outboxstore: failure groups: %w", err)
-	}
-	return found, nil
+	return found, wrap("failure groups", err)
 }
 
 // selectsFailure applies the fields of f that FailureGroups uses.

@@ -98,7 +98,7 @@ var ErrNoRow = errors.New("outboxstore: row not found")
 // of published rows.
 func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
 	if err := cmp.Or(filter.prepare(), s.Validate()); err != nil {
-		return nil, fmt.Errorf("outboxstore: list: %w", err)
+		return nil, wrap("list", err)
 	}
 	return s.operator.list(ctx, filter)
 }
@@ -109,7 +109,7 @@ func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
 		err = o.markRows(ctx, rows)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("outboxstore: list: %w", err)
+		return nil, wrap("list", err)
 	}
 	return rows, nil
 }
@@ -118,7 +118,7 @@ func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
 // there is no such row.
 func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 	if err := s.Validate(); err != nil {
-		return Row{}, fmt.Errorf("outboxstore: read: %w", err)
+		return Row{}, wrap("read", err)
 	}
 	return s.operator.read(ctx, seq)
 }
@@ -130,7 +130,7 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 	}
 	switch {
 	case err != nil:
-		return Row{}, fmt.Errorf("outboxstore: read: %w", err)
+		return Row{}, wrap("read", err)
 	case len(rows) == 0 || rows[0].Seq != seq:
 		return Row{}, ErrNoRow
 	}
@@ -145,9 +145,6 @@ func (o *sqlOperator) markRows(ctx context.Context, rows []Row) error {
 
 // page returns the rows that the database selects for f, without their marks.
 func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
-	if err := f.prepare(); err != nil {
-		return nil, err
-	}
 	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(payload), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
 

@@ -27,10 +27,8 @@ func (s *Store) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 	if err := checkPause(s.validatePauses(), p.Name); err != nil {
 		return false, err
 	}
-	if changed, err = s.operator.pauses.Pause(ctx, p); err != nil {
-		return false, fmt.Errorf("outboxstore: pause topic: %w", err)
-	}
-	return changed, nil
+	changed, err = s.operator.pauses.Pause(ctx, p)
+	return changed, wrap("pause topic", err)
 }
 
 // Resume ends the pause with exactly this name, and reports whether there was one. The topic stays
@@ -39,10 +37,8 @@ func (s *Store) Resume(ctx context.Context, topic string) (changed bool, err err
 	if err := checkPause(s.validateOutbox(), topic); err != nil {
 		return false, err
 	}
-	if changed, err = s.operator.pauses.Resume(ctx, topic); err != nil {
-		return false, fmt.Errorf("outboxstore: resume topic: %w", err)
-	}
-	return changed, nil
+	changed, err = s.operator.pauses.Resume(ctx, topic)
+	return changed, wrap("resume topic", err)
 }
 
 // Pauses returns the paused topics, sorted by name. See [Store.Pause].
@@ -51,10 +47,7 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 		return nil, err
 	}
 	list, err := s.operator.pauses.Pauses(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("outboxstore: read pauses: %w", err)
-	}
-	return list, nil
+	return list, wrap("read pauses", err)
 }
 
 // validatePauses also fails if the dialect cannot exclude topics from a claim.

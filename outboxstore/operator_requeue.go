@@ -190,7 +190,7 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			return total, fmt.Errorf("outboxstore: republish: %w", err)
+			return total, wrap("republish", err)
 		}
 		if total.Changed += changed; changed > 0 {
 			o.ordering.wakeEverywhere(ctx)

@@ -117,7 +117,7 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	if err := c.run(ctx); err != nil {
 		q.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
 		if len(c.rows) == 0 {
-			return nil, fmt.Errorf("outboxstore: claim: %w", err)
+			return nil, wrap("claim", err)
 		}
 		// The rows are leased. If the error persists, the next claim reports it.
 	}

@@ -32,7 +32,7 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 		err := q.db.OwnPlain(ctx, func(ctx context.Context) error { return q.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			scan.Restart() // the claim has consumed queued keys
-			return nil, fmt.Errorf("outboxstore: claim: %w", err)
+			return nil, wrap("claim", err)
 		}
 		c.result.Rows, c.result.Filled = cursorRows(c.claimed), request.filledBy(c.claimed)
 		if more := scan.Finish(c.pos, c.result, time.Now()); len(c.claimed) > 0 || !more {

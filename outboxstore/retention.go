@@ -82,7 +82,7 @@ func (s *Store) Purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 
 func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, error) {
 	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunk()); err != nil {
-		return 0, fmt.Errorf("outboxstore: purge sequence numbers: %w", err)
+		return 0, wrap("purge sequence numbers", err)
 	}
 	total, err := r.series.Purge(ctx, r.purgeKinds(policy), policy.chunk())
 	if err != nil {
@@ -98,21 +98,18 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 // a series of purges. Only that call deletes expired activity counts and attempt errors.
 func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, last bool) error {
 	if err := r.marksSweeper.Sweep(ctx, r.extra.marks, policy.chunk(), last); err != nil {
-		return fmt.Errorf("outboxstore: purge marks: %w", err)
+		return wrap("purge marks", err)
 	}
 	if err := r.unclassifiedSweeper.Sweep(ctx, r.extra.unclassified, policy.chunk(), last); err != nil {
-		return fmt.Errorf("outboxstore: purge counts of unclassified errors: %w", err)
+		return wrap("purge counts of unclassified errors", err)
 	}
 	if err := r.extra.publishErrors.Purge(ctx, policy.chunk(), last); err != nil {
-		return fmt.Errorf("outboxstore: purge publish errors: %w", err)
+		return wrap("purge publish errors", err)
 	}
 	if !last {
 		return nil
 	}
-	if err := r.extra.history.Purge(ctx, policy.Dead, policy.chunk()); err != nil {
-		return fmt.Errorf("outboxstore: purge history: %w", err)
-	}
-	return nil
+	return wrap("purge history", r.extra.history.Purge(ctx, policy.Dead, policy.chunk()))
 }
 
 func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
@@ -139,18 +136,6 @@ func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state str
 	return deleted, err
 }
 
-// purgeLag returns how far the oldest deletable row is past its retention.
-func (s *Store) purgeLag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
-	if err := s.Validate(); err != nil {
-		return 0, err
-	}
-	return s.retention.lag(ctx, keep)
-}
-
-func (r *sqlRetention) lag(ctx context.Context, keep purge.Retention) (lag time.Duration, err error) {
-	err = r.db.Read(ctx, func(ctx context.Context) (err error) {
-		lag, err = r.series.Lag(ctx, r.purgeSQL, r.purgeKinds(PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}))
-		return err
-	})
-	return lag, err
+func (r *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
+	return r.series.Lag(ctx, r.purgeSQL, r.purgeKinds(PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}))
 }

@@ -3,7 +3,6 @@ package outboxstore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -103,10 +102,7 @@ func (s *Store) Attempts(ctx context.Context, topic, messageID string) ([]inbox.
 		return nil, err
 	}
 	attempts, err := s.retries.history.Attempts(ctx, "topic", topic, messageID)
-	if err != nil {
-		return nil, fmt.Errorf("outboxstore: read attempts: %w", err)
-	}
-	return attempts, nil
+	return attempts, wrap("read attempts", err)
 }
 
 // A row counts all of its rejections. The table of migration 7 records how many of them were

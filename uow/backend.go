@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
@@ -53,4 +54,9 @@ func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
 		})
 	}
 	return unreadable
+}
+
+// ExplainEngine is [engine.Explain] for the database of the unit of work.
+func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
+	return engine.Explain(ctx, a.work.dialect, a.work.readText, err)
 }

@@ -65,8 +65,7 @@ type markKey struct{}
 func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, markKey{}, ctx) }
 
 // From returns the context with which the subscriber delivered the message, as saved by [Mark], or
-// context.Background if none was saved. Released versions of the module uow/wmsqlv4 call From, so
-// it must keep its name and import path.
+// context.Background if none was saved.
 func From(ctx context.Context) context.Context {
 	if delivered, ok := ctx.Value(markKey{}).(context.Context); ok {
 		return delivered

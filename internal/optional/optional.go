@@ -23,48 +23,38 @@ import (
 // such an error, the Feature runs that statement first, which keeps errors out of the server's log.
 type Feature struct {
 	work        *uow.UnitOfWork
-	load        func() (*sqlrun.Runner, error)
+	load        func() *sqlrun.Runner
 	unavailable atomic.Bool
 }
 
 // New returns the feature whose statements are in file. It does not query the database.
 func New(work *uow.UnitOfWork, file string) *Feature {
-	return &Feature{work: work, load: sync.OnceValues(func() (*sqlrun.Runner, error) {
-		if err := work.Validate(); err != nil {
-			return nil, err
-		}
+	return &Feature{work: work, load: sync.OnceValue(func() *sqlrun.Runner {
 		db := sqlrun.New(work, file)
 		switch err := db.Err(); {
+		case work.Validate() != nil: // db reports that error
 		case err != nil: // a custom dialect can inherit the file, but override parts.sql
-			return nil, unavailableError{fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)}
+			return sqlrun.Failed(unavailableError{fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)})
 		case db.Empty():
-			return nil, unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)}
+			return sqlrun.Failed(unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)})
 		}
-		return db, nil
+		return db
 	})}
 }
 
 // Has is like [sqlrun.Runner.Has]. It does not query the database.
-func (f *Feature) Has(names ...string) bool {
-	db, err := f.load()
-	return err == nil && db.Has(names...)
-}
+func (f *Feature) Has(names ...string) bool { return f.load().Has(names...) }
 
 // Choose is like [sqlrun.Runner.Choose]. It does not query the database.
-func (f *Feature) Choose(names ...string) string {
-	if db, err := f.load(); err == nil {
-		return db.Choose(names...)
-	}
-	return sqlrun.Skip
-}
+func (f *Feature) Choose(names ...string) string { return f.load().Choose(names...) }
 
 // Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
 // that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
 // Table scans are disabled while fn runs; see package sqlrun. A transaction of
 // [sqlrun.Runner.Share] needs no savepoint.
 func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
-	db, err := f.load()
-	if err != nil {
+	db := f.load()
+	if err := db.Err(); err != nil {
 		return err
 	}
 	run := func(ctx context.Context) error {
@@ -110,8 +100,8 @@ func Peek[T any](ctx context.Context, f *Feature, name string, args []any, conve
 }
 
 func query[T any](ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error)) (all []T, err error) {
-	db, err := f.load()
-	if err != nil {
+	db := f.load()
+	if err := db.Err(); err != nil {
 		return nil, err
 	}
 	collect := func(scan sqlrun.Scan) error {
@@ -130,7 +120,10 @@ func query[T any](ctx context.Context, f *Feature, small bool, name string, args
 	} else {
 		err = f.classify(db.Fallback(sqlrun.IfRetryable, db.LookEach(ctx, name, args, collect), inTransaction))
 	}
-	return all, err
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
 }
 
 // Tx runs a feature's statements in the transaction of [Feature.Do].

@@ -113,22 +113,32 @@ func (s *Series) get(kind string) progress {
 	return s.progress[kind]
 }
 
+// Retention holds the retention periods of both stores.
+type Retention struct{ Processed, Stored, Forwarded, Dead time.Duration }
+
+// A Probe measures a store's lag.
+type Probe func(context.Context, Retention) (time.Duration, error)
+
 // Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row.
-// It reads in the transaction of ctx, and starts at the cursors.
+// It reads in a new transaction, and starts at the cursors.
 func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {
 	if !db.Has("clock") {
 		return 0, nil
 	}
-	var now int64
-	_, err = db.Row(ctx, "clock", nil, &now)
-	for _, kind := range kinds {
-		if err != nil || kind.Age <= 0 || !db.Has(kind.Oldest) {
-			continue
+	err = db.Read(ctx, func(ctx context.Context) error {
+		var now int64
+		lag = 0
+		_, err := db.Row(ctx, "clock", nil, &now)
+		for _, kind := range kinds {
+			if err != nil || kind.Age <= 0 {
+				continue
+			}
+			cutoff := now - kind.Age.Microseconds()
+			oldest := cutoff
+			_, err = db.Row(ctx, db.Choose(kind.Oldest), append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...), &oldest)
+			lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
 		}
-		cutoff := now - kind.Age.Microseconds()
-		oldest := cutoff
-		_, err = db.Row(ctx, kind.Oldest, append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...), &oldest)
-		lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
-	}
+		return err
+	})
 	return lag, err
 }

@@ -35,9 +35,12 @@ func All[T any](ctx context.Context, r *Runner, name string, args []any, convert
 
 // OwnAll is like [All], in a new transaction; see [Runner.Own].
 func OwnAll[T any](ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option) (all []T, err error) {
-	err = r.Own(ctx, func(ctx context.Context) (err error) {
+	err = r.alone(ctx, name, func(ctx context.Context) (err error) {
 		all, err = All(ctx, r, name, args, convert)
 		return err
 	}, opts...)
-	return all, err
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
 }

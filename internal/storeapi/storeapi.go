@@ -69,11 +69,10 @@ func OutboxOf[T any](store T) Outbox {
 // if the store cannot measure it.
 func Lag[T any](store T, keep purge.Retention) func(context.Context) (time.Duration, error) {
 	return func(ctx context.Context) (time.Duration, error) {
-		switch in, out := InboxOf(store).PurgeLag, OutboxOf(store).PurgeLag; {
-		case in != nil && out == nil:
-			return in(ctx, keep)
-		case out != nil && in == nil:
-			return out(ctx, keep)
+		for _, probe := range []purge.Probe{InboxOf(store).PurgeLag, OutboxOf(store).PurgeLag} {
+			if probe != nil {
+				return probe(ctx, keep)
+			}
 		}
 		return 0, nil
 	}
