@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // The replay of a "reused-" row may repeat the effect of another message. A replay of all matching
@@ -11,7 +12,7 @@ import (
 
 // Reused reports whether r is a dead inbox message with a "reused-" ID.
 func (r row) Reused() bool {
-	return r.Queue != "" && r.State == "dead" && msgstate.IsReused(r.MessageID)
+	return r.Queue != "" && r.State == "dead" && rowformat.IsReused(r.MessageID)
 }
 
 // reusedIn returns the number of "reused-" rows that the action would replay.

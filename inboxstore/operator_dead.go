@@ -9,7 +9,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
@@ -185,7 +184,7 @@ func replayPage(
 			}
 			for _, row := range rows {
 				f.After = row.Seq
-				if ident.IsReused(inbox.Key{MessageID: row.Envelope.Message.UUID}) {
+				if rowformat.IsReused(row.Envelope.Message.UUID) {
 					skipped++
 				} else if page = append(page, row); len(page) == size {
 					return page, nil

@@ -12,7 +12,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -35,7 +34,7 @@ type deadHook struct {
 }
 
 func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOptions) *deadHook {
-	if ident.IsReused(failed.key) { // the compensation would undo the message that has the original ID
+	if rowformat.IsReused(failed.key.MessageID) { // the compensation would undo the message that has the original ID
 		fn = nil
 	}
 	key := failed.confirmedKey()

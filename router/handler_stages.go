@@ -14,11 +14,11 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
@@ -379,5 +379,5 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	msg.UUID, msg.Payload, msg.Metadata = again.UUID, again.Payload, again.Metadata
 	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
 	// Rows written by earlier releases lack these flags. The decoded ID of a reused row belongs to another message.
-	stored.GeneratedID, stored.Undecorated = !identity.IsReused(stored.Key), true
+	stored.GeneratedID, stored.Undecorated = !rowformat.IsReused(stored.Key.MessageID), true
 }

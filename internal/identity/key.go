@@ -6,6 +6,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // Functions are the application's key functions; see middleware.InboxConfig. IdempotencyKey may be nil.
@@ -63,7 +64,7 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 			current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
 		}
 		return retryKey(d.Stored, entry.Key, current, complete, first)
-	case msg.UUID != entry.UUID && !IsReused(d.Stored.Key): // a middleware derived a new message from the delivered message
+	case msg.UUID != entry.UUID && !rowformat.IsReused(d.Stored.Key.MessageID): // a middleware derived a new message from the delivered message
 		return derivedKey(d.Stored, f.compute(msg))
 	case d.Stored.FromAccepted:
 		return inbox.Key{Consumer: d.Stored.Key.Consumer, MessageID: d.Stored.DeliveredID}

@@ -1,9 +1,8 @@
 package identity
 
 import (
-	"regexp"
-
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // A message whose ID belongs to another message is stored under "reused-" and 26 characters. The first 13
@@ -29,7 +28,7 @@ func FormerReusedID(key inbox.Key, payload []byte) string {
 
 // IsReusedOf reports whether rowID is a generated ID in the [ReusedRange] of id.
 func IsReusedOf(rowID, id string) bool {
-	if !reusedPattern.MatchString(rowID) {
+	if !rowformat.IsReused(rowID) {
 		return false
 	}
 	from, to := ReusedRange(id)
@@ -42,8 +41,3 @@ func ReusedRange(id string) (from, to string) {
 	from = reusedPrefix + digest(id)[:halfDigest]
 	return from, from + afterDigits
 }
-
-// IsReused reports whether [Record.Reused] has generated the message ID of key.
-func IsReused(key inbox.Key) bool { return reusedPattern.MatchString(key.MessageID) }
-
-var reusedPattern = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)

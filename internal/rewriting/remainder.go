@@ -29,7 +29,7 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	if d.Stored == nil {
 		return r, false
 	}
-	if _, digested := identity.CutDigest(id); digested && details.GeneratedID || identity.IsReused(r.Key) {
+	if _, digested := identity.CutDigest(id); digested && details.GeneratedID || rowformat.IsReused(r.Key.MessageID) {
 		return r, false
 	}
 	parts := partsOf(r)

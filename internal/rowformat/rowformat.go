@@ -31,6 +31,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -346,3 +347,9 @@ func fit(text string, limit int) string {
 	}
 	return inbox.Clean(text, limit)
 }
+
+// IsReused reports whether id is the generated ID of a row whose payload arrived with the ID of another
+// message. A replay by filter skips such a row.
+func IsReused(id string) bool { return reusedPattern.MatchString(id) }
+
+var reusedPattern = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 func inboxReplayCommand(app *cli.App) *cobra.Command {
@@ -68,7 +68,7 @@ func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
 		return convert(rows, func(row inboxstore.DeadRow) rowStatus {
-			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: stateDead, dead: true, reused: msgstate.IsReused(row.Envelope.Message.UUID)}
+			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: stateDead, dead: true, reused: rowformat.IsReused(row.Envelope.Message.UUID)}
 		}), err
 	}
 }

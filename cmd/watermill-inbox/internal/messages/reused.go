@@ -7,6 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
 )
 
 // reusedRows returns the "reused-" rows among rows, if o treats them specially.
@@ -38,5 +39,5 @@ func (o operation) warnOfReused(app *cli.App, rows []rowStatus) {
 // is not the message's state.
 func findOwn(ctx context.Context, store controls, l inbox.Lookup) ([]inbox.Finding, error) {
 	found, err := store.Find(ctx, l)
-	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != l.MessageID && msgstate.IsReused(f.MessageID) }), err
+	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != l.MessageID && rowformat.IsReused(f.MessageID) }), err
 }

@@ -158,7 +158,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	if err != nil || row.State == "" {
 		return s, err
 	}
-	s.consumer, s.reused = rowformat.Consumer(row.Queue), msgstate.IsReused(row.MessageID)
+	s.consumer, s.reused = rowformat.Consumer(row.Queue), rowformat.IsReused(row.MessageID)
 	if row.State == "processed" {
 		s.state = stateProcessed
 		if _, original := rowformat.OriginalOwner(row.Queue); original {
