@@ -11,7 +11,7 @@ linters:
     - dupword
     - errcheck
     - errorlint # errors cross transactions and middlewares wrapped: == and type assertions would miss them
-    - forbidigo # only internal/introspect reads private details
+    - forbidigo # only internal/base/introspect reads private details
     - govet
     - ineffassign
     - misspell
@@ -30,9 +30,9 @@ linters:
       analyze-types: true
       forbid:
         - pattern: ^runtime\.(FuncForPC|Caller.*)$
-          msg: add a probe to internal/introspect
+          msg: add a probe to internal/base/introspect
         - pattern: ^reflect\. # including the methods of its types
-          msg: add a probe to internal/introspect
+          msg: add a probe to internal/base/introspect
     nolintlint:
       require-explanation: true
       require-specific: true
@@ -53,234 +53,135 @@ linters:
     # Who may import whom. Packages that a user's service links stay free of drivers, so that it links only its own.
     depguard:
       rules:
+        # The layers of ARCHITECTURE.md, from the bottom.
+        types:
+          list-mode: strict
+          files: ["**/inbox/**", "**/transport/*.go", "!**/internal/**", "!$test"]
+          allow:
+            - $gostd
+        base:
+          list-mode: lax
+          files: ["**/internal/base/**", "!$test"]
+          deny: &upward [{pkg: github.com/watermill-inbox/watermill-inbox/, desc: a package imports only its own layer and lower layers}]
+          allow:
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/base
         dialect:
           list-mode: strict
           files: ["**/dialect/**", "!$test"]
           allow:
             - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
-        uow:
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+        conn:
+          list-mode: lax
+          files: ["**/internal/conn/**", "!$test"]
+          deny: *upward
+          allow:
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
+        uow: # its subdirectories are the leaves for drivers
           list-mode: strict
-          files: ["**/uow/*.go", "!$test"] # its subdirectories are the leaves for drivers
+          files: ["**/uow/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
             - github.com/jmoiron/sqlx
-            - github.com/watermill-inbox/watermill-inbox/dialect
-            - github.com/watermill-inbox/watermill-inbox/internal/ambient
-            - github.com/watermill-inbox/watermill-inbox/internal/halfopen
-            - github.com/watermill-inbox/watermill-inbox/internal/health
-            - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
-            - github.com/watermill-inbox/watermill-inbox/internal/engine
-            - github.com/watermill-inbox/watermill-inbox/internal/connpool
-            - github.com/watermill-inbox/watermill-inbox/internal/ctxlink
-            - github.com/watermill-inbox/watermill-inbox/internal/notify
-            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
-            - github.com/watermill-inbox/watermill-inbox/internal/txmark
-        introspect:
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
+        tables:
+          list-mode: lax
+          files: ["**/internal/tables/**", "!$test"]
+          deny: *upward
+          allow:
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
+            - github.com/watermill-inbox/watermill-inbox/uow$
+            - github.com/watermill-inbox/watermill-inbox/internal/tables
+        consume:
+          list-mode: lax
+          files: ["**/internal/consume/**", "**/internal/modapi/**", "!$test"]
+          deny: *upward
+          allow:
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
+            - github.com/watermill-inbox/watermill-inbox/uow$
+            - github.com/watermill-inbox/watermill-inbox/internal/tables
+            - github.com/watermill-inbox/watermill-inbox/transport$
+            - github.com/watermill-inbox/watermill-inbox/internal/consume
+        stores:
+          list-mode: lax
+          files: ["**/inboxstore/**", "**/outboxstore/**", "**/console/*.go", "!**/examples/**", "!$test"]
+          deny: *upward
+          allow:
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
+            - github.com/watermill-inbox/watermill-inbox/uow$
+            - github.com/watermill-inbox/watermill-inbox/internal/tables
+            - github.com/watermill-inbox/watermill-inbox/transport$
+            - github.com/watermill-inbox/watermill-inbox/internal/consume
+            - github.com/watermill-inbox/watermill-inbox/outboxstore
+            - github.com/watermill-inbox/watermill-inbox/inboxstore$
+        middleware:
+          list-mode: lax
+          files: ["**/middleware/**", "!$test"]
+          deny: *upward
+          allow:
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
+            - github.com/watermill-inbox/watermill-inbox/uow$
+            - github.com/watermill-inbox/watermill-inbox/internal/tables
+            - github.com/watermill-inbox/watermill-inbox/transport$
+            - github.com/watermill-inbox/watermill-inbox/internal/consume
+            - github.com/watermill-inbox/watermill-inbox/middleware/internal
+        router:
+          list-mode: lax
+          files: ["**/router/*.go", "**/router/internal/**", "!$test"]
+          deny: *upward
+          allow:
+            - github.com/watermill-inbox/watermill-inbox/inbox$
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
+            - github.com/watermill-inbox/watermill-inbox/uow$
+            - github.com/watermill-inbox/watermill-inbox/internal/tables
+            - github.com/watermill-inbox/watermill-inbox/transport$
+            - github.com/watermill-inbox/watermill-inbox/internal/consume
+            - github.com/watermill-inbox/watermill-inbox/outboxstore$
+            - github.com/watermill-inbox/watermill-inbox/inboxstore$
+            - github.com/watermill-inbox/watermill-inbox/middleware$
+            - github.com/watermill-inbox/watermill-inbox/router/internal
+
+        dependencies: # of the packages that every service links
           list-mode: strict
-          files: ["**/internal/introspect/*.go", "!$test"]
+          files: ["**/internal/base/**", "**/internal/conn/**", "**/internal/tables/**", "**/internal/consume/**", "**/inboxstore/**", "**/outboxstore/**", "**/middleware/**", "**/router/*.go", "**/router/internal/**", "**/console/*.go", "!**/examples/**", "!$test"]
           allow:
             - $gostd
-        unsafe-in-introspect:
-          files: ["$all", "!$test", "!**/internal/introspect/**", "!**/internal/testutil/**", "!**/examples/**", "!**/tests/**"]
-          deny:
-            - {pkg: unsafe, desc: add a probe to internal/introspect}
-        inbox:
-          list-mode: strict
-          files: ["**/inbox/**", "**/transport/*.go", "!**/internal/**", "!$test"]
-          allow:
-            - $gostd
-        telemetry:
-          list-mode: strict
-          files: ["**/internal/telemetry/**", "!$test"]
-          allow:
-            - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
-            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
+            - github.com/watermill-inbox/watermill-inbox/
+            - github.com/ThreeDotsLabs/watermill$
+            - github.com/ThreeDotsLabs/watermill/
+            - github.com/adhocore/gronx
+            - github.com/cenkalti/backoff/v5
+            - github.com/sony/gobreaker # the errors of Watermill's CircuitBreaker
             - go.opentelemetry.io/otel$ # the API only: the user chooses the SDK
             - go.opentelemetry.io/otel/attribute
             - go.opentelemetry.io/otel/codes
             - go.opentelemetry.io/otel/metric
             - go.opentelemetry.io/otel/propagation
             - go.opentelemetry.io/otel/trace
-        stores:
-          list-mode: strict
-          files: ["**/inboxstore/**", "**/outboxstore/**", "!$test"]
-          allow:
-            - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/connpool
-            - github.com/watermill-inbox/watermill-inbox/internal/engine
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
-            - github.com/ThreeDotsLabs/watermill$
-            - github.com/ThreeDotsLabs/watermill/components/delay
-            - github.com/ThreeDotsLabs/watermill/message$
-            - github.com/watermill-inbox/watermill-inbox/dialect
-            - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/erasure
-            - github.com/watermill-inbox/watermill-inbox/internal/jsonedit
-            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
-            - github.com/watermill-inbox/watermill-inbox/internal/logline
-            - github.com/watermill-inbox/watermill-inbox/internal/activity
-            - github.com/watermill-inbox/watermill-inbox/internal/msgstate
-            - github.com/watermill-inbox/watermill-inbox/internal/optional
-            - github.com/watermill-inbox/watermill-inbox/internal/purge
-            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
-            - github.com/watermill-inbox/watermill-inbox/internal/pauses
-            - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
-            - github.com/watermill-inbox/watermill-inbox/internal/sqlrows
-            - github.com/watermill-inbox/watermill-inbox/internal/storage
-            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
-            - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/identity
-            - github.com/watermill-inbox/watermill-inbox/internal/testhook
-            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
-            - github.com/watermill-inbox/watermill-inbox/internal/transport
-            - github.com/watermill-inbox/watermill-inbox/transport
-            - github.com/watermill-inbox/watermill-inbox/internal/telemetry
-            - github.com/watermill-inbox/watermill-inbox/internal/health
-            - github.com/watermill-inbox/watermill-inbox/internal/notify
-            - github.com/watermill-inbox/watermill-inbox/outboxstore # accepted messages are a queue on its machinery
-            - github.com/watermill-inbox/watermill-inbox/internal/output
-            - github.com/watermill-inbox/watermill-inbox/internal/txmark
-            - github.com/watermill-inbox/watermill-inbox/uow$
-            - go.opentelemetry.io/otel$
-            - go.opentelemetry.io/otel/attribute
-            - go.opentelemetry.io/otel/codes
-            - go.opentelemetry.io/otel/metric
-            - go.opentelemetry.io/otel/propagation
-            - go.opentelemetry.io/otel/trace
-        middleware:
-          list-mode: strict
-          files: ["**/middleware/**", "!$test"]
-          allow:
-            - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/health
-            - github.com/watermill-inbox/watermill-inbox/internal/bounded
-            - github.com/watermill-inbox/watermill-inbox/internal/txmark
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
-            - github.com/ThreeDotsLabs/watermill$
-            - github.com/ThreeDotsLabs/watermill/components/delay
-            - github.com/ThreeDotsLabs/watermill/message
-            - github.com/cenkalti/backoff/v5
-            - github.com/watermill-inbox/watermill-inbox/dialect$ # the classes of errors in which uow answers
-            - github.com/watermill-inbox/watermill-inbox/internal/output
-            - github.com/watermill-inbox/watermill-inbox/internal/connpool
-            - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/logline
-            - github.com/watermill-inbox/watermill-inbox/internal/activity
-            - github.com/watermill-inbox/watermill-inbox/internal/optional
-            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
-            - github.com/watermill-inbox/watermill-inbox/internal/pauses
-            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
-            - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/identity
-            - github.com/watermill-inbox/watermill-inbox/internal/rewriting
-            - github.com/watermill-inbox/watermill-inbox/internal/pipeline
-            - github.com/watermill-inbox/watermill-inbox/internal/testhook
-            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
-            - github.com/watermill-inbox/watermill-inbox/internal/transport
-            - github.com/watermill-inbox/watermill-inbox/transport
-            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
-            - github.com/watermill-inbox/watermill-inbox/internal/telemetry
-            - github.com/watermill-inbox/watermill-inbox/uow$
-            - go.opentelemetry.io/otel$
-            - go.opentelemetry.io/otel/attribute
-            - go.opentelemetry.io/otel/codes
-            - go.opentelemetry.io/otel/metric
-            - go.opentelemetry.io/otel/propagation
-            - go.opentelemetry.io/otel/trace
-        router:
-          list-mode: strict
-          files: ["**/router/*.go", "!$test"] # its subdirectories are leaves for brokers
-          allow:
-            - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/engine
-            - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
-            - github.com/ThreeDotsLabs/watermill$
-            - github.com/ThreeDotsLabs/watermill/components
-            - github.com/ThreeDotsLabs/watermill/message
-            - github.com/ThreeDotsLabs/watermill/pubsub
-            - github.com/watermill-inbox/watermill-inbox/internal/recurring
-            - github.com/watermill-inbox/watermill-inbox/internal/notify
-            - github.com/watermill-inbox/watermill-inbox/dialect
-            - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/inboxstore
-            - github.com/watermill-inbox/watermill-inbox/internal/connpool
-            - github.com/watermill-inbox/watermill-inbox/internal/logline
-            - github.com/watermill-inbox/watermill-inbox/internal/activity
-            - github.com/watermill-inbox/watermill-inbox/internal/optional
-            - github.com/watermill-inbox/watermill-inbox/internal/purge
-            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
-            - github.com/watermill-inbox/watermill-inbox/internal/pauses
-            - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/identity
-            - github.com/watermill-inbox/watermill-inbox/internal/storage
-            - github.com/watermill-inbox/watermill-inbox/internal/testhook
-            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
-            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
-            - github.com/watermill-inbox/watermill-inbox/internal/pipeline
-            - github.com/watermill-inbox/watermill-inbox/internal/transport
-            - github.com/watermill-inbox/watermill-inbox/transport
-            - github.com/watermill-inbox/watermill-inbox/internal/unwrap
-            - github.com/watermill-inbox/watermill-inbox/internal/output
-            - github.com/watermill-inbox/watermill-inbox/internal/telemetry
-            - github.com/watermill-inbox/watermill-inbox/internal/halfopen
-            - github.com/watermill-inbox/watermill-inbox/internal/health
-            - github.com/watermill-inbox/watermill-inbox/middleware
-            - github.com/watermill-inbox/watermill-inbox/outboxstore
-            - github.com/watermill-inbox/watermill-inbox/uow$
-            - go.opentelemetry.io/otel$
-            - go.opentelemetry.io/otel/attribute
-            - go.opentelemetry.io/otel/codes
-            - go.opentelemetry.io/otel/metric
-            - go.opentelemetry.io/otel/propagation
-            - go.opentelemetry.io/otel/trace
-        pipeline:
-          list-mode: strict
-          files: ["**/internal/pipeline/**", "**/internal/transport/**", "**/internal/unwrap/**", "!$test"]
-          allow: # neither middleware nor router, which import them
-            - github.com/ThreeDotsLabs/watermill$ # the logger
-            - $gostd
-            - go.opentelemetry.io/otel/metric$
-            - github.com/ThreeDotsLabs/watermill/message$
-            - github.com/ThreeDotsLabs/watermill/message/router/middleware
-            - github.com/sony/gobreaker # the errors of Watermill's CircuitBreaker
-            - github.com/watermill-inbox/watermill-inbox/dialect
-            - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal
-            - github.com/watermill-inbox/watermill-inbox/outboxstore$
-            - github.com/watermill-inbox/watermill-inbox/transport
-            - github.com/watermill-inbox/watermill-inbox/uow$
-        console:
-          list-mode: strict
-          files: ["**/console/*.go", "!$test", "!**/examples/**"]
-          allow:
-            - $gostd
-            - github.com/ThreeDotsLabs/watermill$
-            - github.com/ThreeDotsLabs/watermill/message$
-            - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/inboxstore
-            - github.com/watermill-inbox/watermill-inbox/internal/erasure
-            - github.com/watermill-inbox/watermill-inbox/internal/urllimit
-            - github.com/watermill-inbox/watermill-inbox/internal/logline
-            - github.com/watermill-inbox/watermill-inbox/internal/activity
-            - github.com/watermill-inbox/watermill-inbox/internal/msgstate
-            - github.com/watermill-inbox/watermill-inbox/internal/optional
-            - github.com/watermill-inbox/watermill-inbox/internal/queryplan
-            - github.com/watermill-inbox/watermill-inbox/internal/pauses
-            - github.com/watermill-inbox/watermill-inbox/internal/timeutil
-            - github.com/watermill-inbox/watermill-inbox/internal/fingerprint
-            - github.com/watermill-inbox/watermill-inbox/internal/jsonedit
-            - github.com/watermill-inbox/watermill-inbox/internal/summary
-            - github.com/watermill-inbox/watermill-inbox/internal/sqlrows
-            - github.com/watermill-inbox/watermill-inbox/internal/storage
-            - github.com/watermill-inbox/watermill-inbox/internal/rowformat
-            - github.com/watermill-inbox/watermill-inbox/outboxstore
-            - github.com/watermill-inbox/watermill-inbox/uow$
+        unsafe-in-introspect:
+          files: ["$all", "!$test", "!**/internal/base/introspect/**", "!**/internal/testutil/**", "!**/examples/**", "!**/tests/**"]
+          deny:
+            - {pkg: unsafe, desc: add a probe to internal/base/introspect}
         nobody-imports-router:
           files: ["$all", "!**/router/**", "!**/examples/**", "!**/cmd/**", "!**/tests/**", "!**/uow/wmsqlv4/*_test.go", "!**/internal/transport/*_test.go"]
           deny:
@@ -291,20 +192,12 @@ linters:
           files: ["**/uow/pgxuow/**", "**/uow/wmsqluow/**", "**/uow/wmsqlv4/**", "**/uow/entuow/**", "**/uow/mysqluow/**", "!$test"]
           allow:
             - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/introspect
-            - github.com/watermill-inbox/watermill-inbox/dialect$ # the numbers of MySQL's errors
-            - github.com/watermill-inbox/watermill-inbox/internal/ambient
-            - github.com/watermill-inbox/watermill-inbox/internal/halfopen
-            - github.com/watermill-inbox/watermill-inbox/internal/health
-            - github.com/watermill-inbox/watermill-inbox/internal/connpool
-            - github.com/watermill-inbox/watermill-inbox/internal/ctxlink
-            - github.com/watermill-inbox/watermill-inbox/internal/notify
-            - github.com/watermill-inbox/watermill-inbox/internal/mysqlserver
+            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/dialect$
+            - github.com/watermill-inbox/watermill-inbox/internal/conn
             - github.com/watermill-inbox/watermill-inbox/uow$
-            - github.com/watermill-inbox/watermill-inbox/internal/delivery
-            - github.com/watermill-inbox/watermill-inbox/internal/identity
-            - github.com/watermill-inbox/watermill-inbox/internal/sqlrows
-            - github.com/watermill-inbox/watermill-inbox/internal/txmark
+            - github.com/watermill-inbox/watermill-inbox/internal/consume
+            - github.com/watermill-inbox/watermill-inbox/internal/modapi
             - github.com/jackc/pgx/v5
             - github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql
             - github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql
@@ -350,10 +243,10 @@ linters:
     # Not the built-in presets: they would also hide missing comments on exported names.
     generated: strict
     rules:
-      - path: (^|/)(internal/(introspect|testutil)|tests|examples)/|_test\.go$
+      - path: (^|/)(internal/(base/introspect|testutil)|tests|examples)/|_test\.go$
         linters: [forbidigo]
       # These files describe a type parameter, or implement an interface of database/sql/driver.
-      - path: (^|/)(uow/(context|txor|mysqluow/results)|internal/ambient/sql_rows)\.go$
+      - path: (^|/)(uow/(context|txor|mysqluow/results)|internal/conn/ambient/sql_rows)\.go$
         linters: [forbidigo]
         text: use of `(reflect\.(Type|TypeFor|Interface)|t\.Kind)`
       # Tests and programs are read from the top, their exported names are nobody's interface.

@@ -132,7 +132,7 @@ fmt: $(LINT) ## Format every file
 # Without -update, as in make test, these tests fail if a page is out of date.
 .PHONY: docs
 docs: ## Generate docs/reference from the code
-	$(WITHOUT) go test -vet=off -run '^TestReference' ./tests/docs ./internal/telemetry ./cmd/watermill-inbox -update
+	$(WITHOUT) go test -vet=off -run '^TestReference' ./tests/docs ./internal/base/telemetry ./cmd/watermill-inbox -update
 
 .PHONY: verify
 verify: api ## Check modules, formatting, generated code and API compatibility

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 )
 
 // The layout of an activity chart, in SVG user units. now.html repeats the size and the axis.

@@ -31,8 +31,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/summary"
-	"github.com/watermill-inbox/watermill-inbox/internal/urllimit"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/urllimit"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -3,7 +3,7 @@ package console
 import (
 	"net/http"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
 )
 
 // editForm holds the fields of the form that edits a dead message.

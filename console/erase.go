@@ -14,8 +14,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	erasing "github.com/watermill-inbox/watermill-inbox/internal/erasure"
-	"github.com/watermill-inbox/watermill-inbox/internal/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	erasing "github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 )
 
 // eraseWord is the text that a user types to confirm an erasure.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 )
 
 // report holds the data of the overview.

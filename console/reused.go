@@ -3,8 +3,8 @@ package console
 import (
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
 // The replay of a "reused-" row may repeat the effect of another message. A replay of all matching

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
 // finding returns the facts that determine the state of a stored message, except for pauses and

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // timeRange is the resolved From and To of a filter. Both bounds are inclusive, and a zero bound is

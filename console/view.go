@@ -10,7 +10,7 @@ import (
 	"unicode"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
 // templates holds the page templates by name. html/template escapes all stored data for its

@@ -9,7 +9,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
 // Class is the category of a database error. It determines how the library reacts, for example

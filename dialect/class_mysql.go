@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
 // mysqlDuplicate is the error number of a duplicate key. For all numbers in this file, see

@@ -58,6 +58,6 @@ func Transient(err error) bool {
 	return false
 }
 
-// counted is an error that the application has returned to the library. Package internal/pipeline
+// counted is an error that the application has returned to the library. Package internal/consume/pipeline
 // implements it.
 type counted interface{ CountsAsAttempt() }

@@ -168,7 +168,7 @@ func (f Finding) String() string {
 	return text
 }
 
-// reusedID matches the IDs that package internal/identity generates for a reused message ID.
+// reusedID matches the IDs that package internal/consume/identity generates for a reused message ID.
 var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
 
 func (f Finding) describe() string {

@@ -1,6 +1,6 @@
 package inboxstore
 
-import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 
 // Message prefixes that docs/reference/log-events.md lists cannot change.
 var (

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 

@@ -54,7 +54,7 @@
 //   - [Leased] runs a handler outside any transaction, for example to call a remote service.
 //
 // [Chain] does not support these three. Use a separate router, add the other middlewares in the
-// order of internal/pipeline/pipeline.go, and wrap the handler function. On such a router, msg.Ack
+// order of internal/consume/pipeline/pipeline.go, and wrap the handler function. On such a router, msg.Ack
 // takes effect before the commit, and an error reply of package requestreply does not roll back the
 // handler's writes. The reply is published. So are the handler's other messages, except under
 // Leased with [LeasedConfig.Outbox].

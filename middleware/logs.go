@@ -1,8 +1,8 @@
 package middleware
 
 import (
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 )
 
 // The message prefixes listed in docs/reference/log-events.md are a stable interface and cannot

@@ -40,7 +40,7 @@ import (
 	"github.com/pressly/goose/v3/lock"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 )
 
 // Up applies all pending migrations. If the dialect names a schema, that schema must already exist.

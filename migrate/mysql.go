@@ -15,7 +15,7 @@ import (
 	"github.com/pressly/goose/v3/database"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // mysqlProvider returns goose's provider for MySQL and MariaDB, where DDL is not transactional. The

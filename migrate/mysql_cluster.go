@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 )
 
 const (

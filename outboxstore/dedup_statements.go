@@ -1,6 +1,6 @@
 package outboxstore
 
-import "github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+import "github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 
 // dedupStatements describes how a dialect appends rows.
 type dedupStatements struct {

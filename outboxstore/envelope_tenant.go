@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
 // withTenants returns the envelopes with the tenants that they inherit from a handler's message. It

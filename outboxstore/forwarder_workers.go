@@ -10,7 +10,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
 // Claim leases the oldest due rows. See [Store.Claim].

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgstate"
-	"github.com/watermill-inbox/watermill-inbox/internal/optional"
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // sqlOperator runs the operator's commands, which inspect messages or change them without a lease.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 )
 
 // Live returns an error if the router needs a restart: a subscription has ended by itself, a

@@ -1,8 +1,8 @@
 package router
 
 import (
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 )
 
 // Users match log messages by the prefixes listed in docs/reference/log-events.md, so do not change

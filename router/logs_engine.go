@@ -1,6 +1,6 @@
 package router
 
-import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 
 var logDatabaseUnsupported = logline.Advisory{
 	Event:   "database_unsupported",

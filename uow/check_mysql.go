@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
-	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
 // opened is the usual remedy for a misconfigured MySQL or MariaDB connection.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 )
 
 // checkRetries limits the retries of a startup check on a busy database.

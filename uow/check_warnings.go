@@ -3,7 +3,7 @@ package uow
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 )
 
 // Warning describes a database setting that does not prevent startup but may lose messages or

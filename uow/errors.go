@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
-	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
 // Errors returned when a context carries no suitable transaction.

@@ -3,7 +3,7 @@ package uow
 import (
 	"context"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 )
 
 // pingSQL pings the database through the pool, or over a temporary connection if ctx asks for that;

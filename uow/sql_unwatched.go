@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
 )
 
 // errUseWatched tells the caller of [unwatched] to run its statement on a watched connection.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
-	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/ctxlink"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
 )
 
 // watchedConn is a connection of a [watchedPool].

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
 // errBehind reports a row that the transaction can neither see nor insert, because the row was

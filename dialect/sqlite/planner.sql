@@ -47,7 +47,7 @@ unlikely({1}.seq = {1}.seq) AND {1}.seq
 FROM {elements ?1} AS g
 WHERE {seq o} = g.value ->> 'seq' AND o.receipt = g.value ->> 'receipt' AND o.state = 'leased'
 
--- The SQL fragments below depend on the queue names and metadata that package internal/rowformat
+-- The SQL fragments below depend on the queue names and metadata that package internal/base/rowformat
 -- defines. In inbox_stored, the consumer column holds a queue name: the consumer's name for its
 -- main queue, or that name plus a fixed suffix for its retry queue.
 

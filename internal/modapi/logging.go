@@ -3,7 +3,7 @@ package modapi
 import (
 	"github.com/ThreeDotsLabs/watermill"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 )
 
 // A module declares its log lines in logs.go, as package [logline] describes.

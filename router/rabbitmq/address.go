@@ -10,7 +10,7 @@ import (
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/amqpurl"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/amqpurl"
 )
 
 // mask replaces a password, as in [url.URL.Redacted].

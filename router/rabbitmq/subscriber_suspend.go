@@ -6,7 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
 // While its handler's consumer is paused, a subscription is suspended: it has a channel but no AMQP

@@ -115,7 +115,7 @@ func TestEveryLogLineIsDeclared(t *testing.T) {
 				continue
 			}
 			if n, logs := arguments[method.Sel.Name]; logs && n == len(call.Args) {
-				assert.Failf(t, "Log through internal/logline", "%s calls %s", path, types.ExprString(method))
+				assert.Failf(t, "Log through internal/base/logline", "%s calls %s", path, types.ExprString(method))
 			}
 			if (method.Sel.Name == "Log" || method.Sel.Name == "logError") && len(call.Args) == 3 {
 				assert.NotEqual(t, "nil", types.ExprString(call.Args[1]), "%s: %s would log error=<nil>", path, types.ExprString(method))

@@ -195,7 +195,7 @@ func TestReferenceLogEvents(t *testing.T) {
 	slices.Sort(risks)
 	var page reference.Page
 	page.Add("# Log events", strings.Join(index, "\n"))
-	page.Add(reference.Sections(reference.Parse(t, root+"/internal/logline/*.go", root+"/*/logs*.go")...)...)
+	page.Add(reference.Sections(reference.Parse(t, root+"/internal/base/logline/*.go", root+"/*/logs*.go")...)...)
 	page.Add("## Strict", "[`Config.Strict`](settings.md#routerconfigstrict) applies to these events, unless `AcceptWarnings` of `Config` or of the handler's `SubscriberConfig` lists them. An event without a note fails startup.", strings.Join(risks, "\n"))
 	page.Add(events...)
 	page.Check(t, root+"/docs/reference/log-events.md")

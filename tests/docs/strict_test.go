@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 )
 
 // Config.Strict rejects only a logline.Risk, so every other warning needs an explicit decision.
@@ -29,5 +29,5 @@ func TestEveryWarningIsClassified(t *testing.T) {
 	assert.ElementsMatch(t, others, strings.Fields(string(harmless)),
 		"declare a warning about an unsafe setup as a logline.Risk or logline.Advisory; list an incident or a hint in testdata/harmless_warnings.txt")
 	slices.Sort(risks)
-	assert.Equal(t, risks, logline.RiskEvents, "update internal/logline/risk_events.go")
+	assert.Equal(t, risks, logline.RiskEvents, "update internal/base/logline/risk_events.go")
 }

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
-	"github.com/watermill-inbox/watermill-inbox/internal/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
 // ErrRolledBack is returned by statements and by Commit after the server has rolled back the

@@ -7,8 +7,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/ctxlink"
-	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/ctxlink"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
 )
 
 // watchedConn is a pooled connection that is closed if it becomes half open. It holds all the state of

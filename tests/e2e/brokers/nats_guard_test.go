@@ -7,7 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	layers "github.com/watermill-inbox/watermill-inbox/internal/transport"
+	layers "github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
 // natsGuard prevents a panic in watermill-nats, which closes the channel of a subscription without

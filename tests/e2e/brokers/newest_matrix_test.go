@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	traits "github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	traits "github.com/watermill-inbox/watermill-inbox/internal/transport"
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 var printCosts = flag.Bool("costs", false, "log the cost of every statement")

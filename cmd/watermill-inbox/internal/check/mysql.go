@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 )
 
 const (

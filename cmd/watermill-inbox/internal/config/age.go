@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // Age is a flag value that accepts a Go duration or a number of days: 90m, 36h, 7d.

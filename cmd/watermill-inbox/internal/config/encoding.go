@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
 )
 
 // DecodeText decodes UTF-8, UTF-16 or UTF-32, with or without a byte order mark, and normalizes line

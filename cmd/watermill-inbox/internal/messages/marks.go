@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
-	"github.com/watermill-inbox/watermill-inbox/internal/msgrow"
-	"github.com/watermill-inbox/watermill-inbox/internal/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
 // readMarks returns the marks of up to one page of rows. It needs the tables of migration 3.

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 	"github.com/watermill-inbox/watermill-inbox/console"
-	"github.com/watermill-inbox/watermill-inbox/internal/summary"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 )
 
 // readSummary returns the summary of the console's overview. An error does not fail stats, because the

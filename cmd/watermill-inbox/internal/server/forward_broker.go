@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
-	"github.com/watermill-inbox/watermill-inbox/internal/amqpurl"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/amqpurl"
 )
 
 // brokerFiles holds the paths of the files that are read for each connection to RabbitMQ.

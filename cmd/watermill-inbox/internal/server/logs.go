@@ -1,6 +1,6 @@
 package server
 
-import "github.com/watermill-inbox/watermill-inbox/internal/logline"
+import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 
 var (
 	// The field "address" is its URL.

@@ -1,0 +1,199 @@
+package logline
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmessage "github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+)
+
+const (
+	// repeatsLogged is how many lines of one group are logged before the group is summarized.
+	repeatsLogged = 10
+	// repeatsPeriod is the time between two summaries. A group ends after a period without a summary.
+	repeatsPeriod = 10 * time.Second
+	// maxGroups limits the groups of distinct errors. Further errors form one group per event and consumer.
+	maxGroups = 100
+)
+
+// repeats summarizes the lines that an outage would log for every message.
+//
+// # Repeated errors
+//
+// Events that report a failed delivery or publish call are grouped by consumer, topic and error.
+// Errors that differ only in numbers and IDs are similar. After 10 similar lines in 10 seconds,
+// further lines are logged at debug level. The latest of them is then logged every 10 seconds, with
+// the number of lines that it represents in the field "count". A router or forwarder also logs it at
+// shutdown. Beyond 100 groups, all further errors of an event and consumer form one group.
+//
+// The lines of dead messages are never summarized. A plain Watermill router also logs its own line for
+// each nacked delivery.
+type repeats struct {
+	mu     sync.Mutex
+	groups map[groupKey]*group
+}
+
+type groupKey struct{ event, consumer, topic, error string }
+
+type group struct {
+	until  time.Time // the end of the period
+	logged int
+
+	// These fields are set while lines wait for their summary.
+	count  int
+	latest func(count int)
+	timer  *time.Timer
+}
+
+// Summarizing returns a logger for which [Error.LogRepeating] summarizes repeats. The loggers that are
+// derived from it share its counts.
+func Summarizing(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+	l, ok := logger.(policyLogger)
+	if !ok {
+		l.LoggerAdapter = logger
+	}
+	if l.repeats == nil {
+		l.repeats = new(repeats)
+	}
+	return l
+}
+
+// Flush logs the summaries that are not due yet.
+func Flush(logger watermill.LoggerAdapter) {
+	r := repeatsOf(logger)
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	groups := r.groups
+	r.groups = nil
+	r.mu.Unlock()
+	for _, g := range groups {
+		r.summarize(g)
+	}
+}
+
+func repeatsOf(logger watermill.LoggerAdapter) *repeats {
+	l, _ := logger.(policyLogger)
+	return l.repeats
+}
+
+// LogRepeating is like Log, for a line that an outage can cause for every message; see [Summarizing].
+func (l Error) LogRepeating(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+	logRepeating(logger, l.Message, err, line(l).with(fields))
+}
+
+// LogRepeating is like [Error.LogRepeating]. It groups the lines by cause, which is not logged.
+func (l Info) LogRepeating(logger watermill.LoggerAdapter, cause error, fields watermill.LogFields) {
+	if repeatsOf(logger).admit(l.Event, cause, fields, func(count int) { l.Log(logger, fields.Add(watermill.LogFields{"count": count})) }) {
+		l.Log(logger, fields)
+	} else {
+		Debug(l).Log(logger, fields)
+	}
+}
+
+func logRepeating(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) {
+	if Discards(logger) {
+		return
+	}
+	write := func(fields watermill.LogFields) {
+		plain(logger).Error(message, safeError(logger, err), safeFields(logger, fields))
+	}
+	if repeatsOf(logger).admit(message, err, fields, func(count int) { write(fields.Add(watermill.LogFields{"count": count})) }) {
+		write(fields)
+	} else {
+		logAsDebug(logger, message, err, fields)
+	}
+}
+
+func logAsDebug(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) {
+	plain(logger).Debug(message, safeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
+}
+
+// admit reports whether a line is logged now. Otherwise it counts the line, and may call summary later. r may be nil.
+func (r *repeats) admit(event string, err error, fields watermill.LogFields, summary func(count int)) bool {
+	if r == nil {
+		return true
+	}
+	key, now := groupKey{event: event, error: fingerprint.Text(fmt.Sprint(err))}, time.Now()
+	key.consumer, _ = fields["consumer"].(string)
+	key.topic, _ = fields["topic"].(string)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	g := r.group(key, now)
+	if g.logged < repeatsLogged {
+		g.logged++
+		return true
+	}
+	if g.count, g.latest = g.count+1, summary; g.timer == nil {
+		g.timer = time.AfterFunc(g.until.Sub(now), func() { r.summarize(g) })
+	}
+	return false
+}
+
+// group returns the current group of key. The caller holds r.mu.
+func (r *repeats) group(key groupKey, now time.Time) *group {
+	ended := func(_ groupKey, g *group) bool { return g.count == 0 && !now.Before(g.until) }
+	if r.groups[key] == nil && len(r.groups) >= maxGroups {
+		if maps.DeleteFunc(r.groups, ended); len(r.groups) >= maxGroups {
+			key.topic, key.error = "", ""
+		}
+	}
+	if g := r.groups[key]; g != nil && !ended(key, g) {
+		return g
+	}
+	if r.groups == nil {
+		r.groups = map[groupKey]*group{}
+	}
+	r.groups[key] = &group{until: now.Add(repeatsPeriod)}
+	return r.groups[key]
+}
+
+// summarize logs the lines that g has counted, and starts its next period.
+func (r *repeats) summarize(g *group) {
+	r.mu.Lock()
+	count, latest := g.count, g.latest
+	if g.timer != nil {
+		g.timer.Stop()
+	}
+	g.until, g.count, g.latest, g.timer = time.Now().Add(repeatsPeriod), 0, nil, nil
+	r.mu.Unlock()
+	if count > 0 {
+		latest(count)
+	}
+}
+
+// MarkLogged marks an error whose delivery has already been logged as failed. If it reaches Watermill's
+// router, the router's own line is logged at debug level.
+func MarkLogged(err error) error { return loggedError{err} }
+
+type loggedError struct{ error }
+
+func (l loggedError) Unwrap() error { return l.error }
+
+// logFailedDelivery writes the lines that Watermill's router logs for each failed delivery. It reports
+// false for any other line.
+func logFailedDelivery(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) bool {
+	switch message {
+	case "Handler returned error", "Cannot publish messages":
+		if !errors.As(err, new(loggedError)) {
+			logRepeating(logger, message, err, fields)
+			return true
+		}
+	case "Publishing produced messages failed": // follows "Cannot publish messages", unless the handler has no publisher
+		if errors.Is(err, wmessage.ErrOutputInNoPublisherHandler) {
+			logRepeating(logger, message, err, fields)
+			return true
+		}
+	default:
+		return false
+	}
+	logAsDebug(logger, message, err, fields)
+	return true
+}

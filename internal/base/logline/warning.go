@@ -1,0 +1,47 @@
+package logline
+
+import (
+	"log/slog"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+)
+
+const warningPrefix = "WARNING: "
+
+// warnFunc returns the function that logs a warning with logger, or nil if logger has no
+// warning level. Watermill's logger interface has none.
+//
+// # Levels
+//
+// Warnings start with "WARNING:". With watermill.NewSlogLogger, they are logged at slog's WARN
+// level. Another adapter, or a wrapper around that one, receives them in its method Warn(msg string,
+// fields watermill.LogFields). If it has no such method, the warnings that are marked as a risk or
+// an advisory are logged at error level, and the others at info level. Config.Strict never rejects an
+// advisory.
+//
+// If the logger is nil, risks and advisories go to slog's default logger at error level.
+// watermill.NopLogger discards them too.
+//
+// A message that is processed, skipped or published without a problem is not logged above debug
+// level.
+func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) {
+	if l, ok := plain(logger).(interface {
+		Warn(string, watermill.LogFields)
+	}); ok {
+		return l.Warn
+	}
+	if inner, _ := introspect.SlogLogger(plain(logger)); inner != nil {
+		return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
+	}
+	return nil
+}
+
+// CheckWarningLevel logs [Unreadable] if logger has a warning level that cannot be reached.
+func CheckWarningLevel(logger watermill.LoggerAdapter) {
+	if warnFunc(logger) == nil {
+		_, err := introspect.SlogLogger(plain(logger))
+		IfUnreadable(logger, err, "Warnings about an unsafe setup are logged at error level, and other warnings at info level.")
+	}
+}

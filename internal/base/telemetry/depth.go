@@ -1,0 +1,157 @@
+package telemetry
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
+
+// Depth is the size and age of a queue's backlog.
+//
+// # Backlog gauges
+//
+// The attribute "state" of the depth gauges maps to the message states as follows:
+//
+//	Message state          | Outbox    | Stored with Accept   | Stored from a broker
+//	pending or scheduled   | pending   | accepted             | waiting
+//	running                | leased    | leased               | waiting
+//	retrying               | pending   | waiting              | waiting
+//	dead                   | dead      | dead                 | dead
+//
+// A message from a broker is counted only while it is in the inbox table, for example for a delayed
+// retry or a replay.
+//
+// "depth" and "oldest_age" are cached for 5 seconds, or up to 30 if their query is repeatedly slow.
+// They keep their values during a query, and are absent after it fails or times out (normally after a
+// minute). Each process reports the whole backlog, so aggregate these gauges with max, not sum.
+//
+// The outbox gauges include paused messages, and count all topics regardless of a topic filter.
+type Depth struct {
+	Consumer  string // empty for the outbox
+	States    map[string]int64
+	OldestAge time.Duration
+	Paused    bool // only for a consumer
+}
+
+const (
+	// A query result is cached for lookShare times the query's duration, within these limits. The
+	// duration is the shorter of the last two, because a single slow query has usually only waited
+	// for a lock or a connection.
+	lookEvery = 5 * time.Second
+	maxCached = 30 * time.Second
+	lookShare = 20
+	// patience limits how long a metrics collection waits for a query.
+	patience = time.Second
+)
+
+// Observe reports the result of look as the queue's "depth" and "oldest_age" gauges until stop is
+// called. A nil provider means OpenTelemetry's global provider.
+//
+// It calls look only when metrics are collected, at most every few seconds, and never concurrently.
+// After look fails, the gauges have no values until a later call succeeds. Meanwhile, collecting
+// metrics does not wait for look, so an outage does not slow it down.
+func Observe(provider metric.MeterProvider, queue string, look func(context.Context) ([]Depth, error)) (stop func()) {
+	m := newMeter(provider, "")
+	depth, _ := m.Int64ObservableGauge(queue+"depth", metric.WithUnit("{message}"),
+		metric.WithDescription("Unfinished and dead messages, by state. Counting is capped, so a value near or above 10,000 is a lower bound."))
+	oldest, _ := m.Float64ObservableGauge(queue+"oldest_age", metric.WithUnit("s"),
+		metric.WithDescription("How long the oldest unclaimed message has been due, or 0 if no unclaimed message is due. Retries that are due are included."))
+	instruments := []metric.Observable{depth, oldest}
+	var paused metric.Int64ObservableGauge
+	if queue == Stored {
+		paused, _ = m.Int64ObservableGauge("watermill_inbox.paused", metric.WithUnit("{consumer}"),
+			metric.WithDescription("1 if the consumer is paused, and 0 otherwise."))
+		instruments = append(instruments, paused)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	w := &watch{ctx: ctx, look: look}
+	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
+	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
+		for _, d := range w.depths(ctx) {
+			var of []attribute.KeyValue
+			if d.Consumer != "" {
+				of = append(of, attribute.String("consumer", d.Consumer))
+			}
+			o.ObserveFloat64(oldest, d.OldestAge.Seconds(), m.attributes(of...))
+			if paused != nil {
+				var value int64
+				if d.Paused {
+					value = 1
+				}
+				o.ObserveInt64(paused, value, m.attributes(of...))
+			}
+			for state, n := range d.States {
+				o.ObserveInt64(depth, n, m.attributes(append(of[:len(of):len(of)], attribute.String("state", state))...))
+			}
+		}
+		return nil
+	}, instruments...)
+	return func() {
+		_ = registration.Unregister()
+		cancel()
+		w.end()
+	}
+}
+
+// watch caches the result of the last query for a queue's depth and age.
+type watch struct {
+	ctx     context.Context // canceled when the observation stops
+	look    func(context.Context) ([]Depth, error)
+	timeout timeutil.Timeout
+
+	mu      sync.Mutex
+	known   []Depth
+	until   time.Time     // when the cached result expires
+	looking chan struct{} // closed when the running query ends; nil if none is running
+	failed  bool          // whether the last query failed
+	took    time.Duration // the duration of the last query
+}
+
+// depths returns the cached result, and starts a query if that result has expired. It waits up to a
+// second for a running query, unless the previous query failed.
+func (w *watch) depths(ctx context.Context) []Depth {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.looking == nil && time.Now().After(w.until) && w.ctx.Err() == nil {
+		w.looking = make(chan struct{})
+		go w.refresh(w.looking)
+	}
+	if looking := w.looking; looking != nil && !w.failed {
+		w.mu.Unlock()
+		timeutil.Sleep(ctx, patience, looking)
+		w.mu.Lock()
+	}
+	return w.known
+}
+
+func (w *watch) refresh(looking chan struct{}) {
+	defer close(looking)
+	ctx, done := w.timeout.Start(w.ctx)
+	start := time.Now()
+	depths, err := w.look(ctx)
+	took := time.Since(start)
+	done()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	good := min(max(lookEvery, lookShare*min(took, w.took)), maxCached)
+	if err != nil {
+		depths, good = nil, lookEvery // a stale result would hide the outage
+	}
+	w.known, w.failed, w.looking, w.took = depths, err != nil, nil, took
+	w.until = time.Now().Add(good)
+}
+
+// end waits for the running query, if any. The caller has already canceled the query's context.
+func (w *watch) end() {
+	w.mu.Lock()
+	looking := w.looking
+	w.mu.Unlock()
+	if looking != nil {
+		<-looking
+	}
+}

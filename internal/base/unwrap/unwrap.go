@@ -1,0 +1,34 @@
+// Package unwrap looks through the wrappers that applications put around stores and subscribers.
+package unwrap
+
+import "github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+
+const maxDepth = 16 // stops cycles
+
+// Layers returns v and the values that it wraps, outermost first. It follows a wrapper's Unwrap
+// method, or else the result of [introspect.Wrapped]. T must be an interface type.
+func Layers[T any](v T) []T { return walk(v, func(T) bool { return true }) }
+
+// As returns store as an I. If store does not implement I, As returns the first wrapped store that
+// does. It looks only inside wrappers that have an Unwrap method or are safe to bypass.
+func As[I, T any](store T) (found I, ok bool) {
+	for _, layer := range walk(store, introspect.PassesThrough[T]) {
+		if found, ok = any(layer).(I); ok {
+			break
+		}
+	}
+	return found, ok
+}
+
+// walk is like Layers, but reads a wrapper's fields only if follow returns true.
+func walk[T any](v T, follow func(T) bool) (layers []T) {
+	for !introspect.IsNil(v) && len(layers) < maxDepth {
+		layers = append(layers, v)
+		inner, hasMethod := introspect.Unwrap(v)
+		if !hasMethod && follow(v) {
+			inner, _ = introspect.Wrapped[T](v)
+		}
+		v = inner
+	}
+	return layers
+}

@@ -1,0 +1,85 @@
+package ambient
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+)
+
+// On PostgreSQL, a failed statement aborts its transaction. The errors of later calls do not say which
+// statement that was, so the session adds it.
+
+// failure is a statement that has aborted the transaction.
+type failure struct {
+	err    error
+	site   string
+	harmed atomic.Bool // a later call has failed because of it
+}
+
+// pgdriverError is an error of bun's PostgreSQL driver.
+type pgdriverError interface{ Field(code byte) string }
+
+// aborts reports whether err comes from PostgreSQL, and is not the result of an earlier failure.
+func aborts(err error) bool {
+	var server interface{ SQLState() string }
+	return (errors.As(err, &server) || errors.As(err, new(pgdriverError))) && !dialect.Aborted(err)
+}
+
+// ToleratedRemedy says how to continue after a failed statement.
+const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"
+
+// record notes and returns the error of a call. The same error can arrive several times.
+func (s *Session) record(err error) error {
+	switch last := s.failed.Load(); {
+	case err == nil, last != nil && errors.Is(err, last.err):
+	case aborts(err):
+		s.failed.Store(&failure{err: err, site: introspect.CallSite()})
+	case last != nil && dialect.Aborted(err):
+		last.harmed.Store(true)
+	}
+	return err
+}
+
+// recovered follows a rollback to a savepoint. The failure stays if the caller may still return an error that it caused.
+func (s *Session) recovered() {
+	if last := s.failed.Load(); last != nil && !last.harmed.Load() {
+		s.failed.Store(nil)
+	}
+}
+
+// HidesAbort reports whether the transaction may be aborted although its commit would return nil. s may be nil.
+func (s *Session) HidesAbort() bool {
+	if s == nil {
+		return false
+	}
+	last := s.failed.Load()
+	return last != nil && errors.As(last.err, new(pgdriverError))
+}
+
+// Explain adds the failed statement to the error of an aborted transaction. s may be nil.
+//
+// Only the final error of a unit of work gets the cause, and only as text. A repository would otherwise take
+// the error of a later statement for "already done" too.
+func (s *Session) Explain(err error) error {
+	if s == nil || err == nil {
+		return err
+	}
+	cause := s.failed.Load()
+	if cause == nil {
+		return err
+	}
+	text := fmt.Sprint(err) // err may be a nil pointer
+	if !dialect.Aborted(err) && !txmark.FailedCommit.MatchString(text) && !strings.Contains(text, "current transaction is aborted") {
+		return err
+	}
+	remedy := "; " + ToleratedRemedy
+	if strings.Contains(text, ToleratedRemedy) { // from uow.OpError
+		remedy = ""
+	}
+	return fmt.Errorf("%s: uow: this statement aborted the transaction (%s): %w%s", cause.site, cause.err.Error(), err, remedy)
+}

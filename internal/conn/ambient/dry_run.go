@@ -1,0 +1,135 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"regexp"
+	"sync"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+)
+
+// Unit is a unit of work during a dry run, which never uses its connection.
+type Unit struct {
+	// Reporter is nil outside a handler.
+	Reporter connpool.Reporter
+	// Level is the configured isolation level.
+	Level sql.IsolationLevel
+	MySQL bool
+	// Transfers counts the open batches and running copies of native pgx.
+	Transfers *atomic.Int32
+	// Conflicts is [Transaction.Conflicts].
+	Conflicts func(err error) bool
+	// AfterSuccess calls fn if the unit of work succeeds, and so does every nested Do that is open now.
+	AfterSuccess func(fn func())
+}
+
+// Observer logs how a call that a dry run leaves on the pool would differ in its unit of work. It never
+// blocks or fails that call. The methods of a nil Observer log nothing.
+type Observer struct {
+	ctx  context.Context
+	unit Unit
+	log  Logger
+	site string
+	inTx bool // the call runs in a transaction of the repository
+
+	committed atomic.Bool // the call was a Begin, and Commit has followed
+}
+
+// NewObserver returns the observer for the current call.
+func NewObserver(ctx context.Context, log Logger, unit Unit) *Observer {
+	log.reporter = unit.Reporter
+	log.once(ctx, logNotAtomic, "", nil)
+	return &Observer{ctx: ctx, unit: unit, log: log, site: introspect.CallSite()}
+}
+
+// Inside returns the observer for a call in the transaction that o has begun.
+func (o *Observer) Inside(ctx context.Context) *Observer {
+	if o == nil {
+		return nil
+	}
+	return &Observer{ctx: ctx, unit: o.unit, log: o.log, site: introspect.CallSite(), inTx: true}
+}
+
+func (o *Observer) report(line logline.Advisory, cause error) { o.log.once(o.ctx, line, o.site, cause) }
+
+// ErrBusy is the error for a statement during a batch or copy of native pgx.
+var ErrBusy = errors.New("pgxuow: the transaction is busy with SendBatch or CopyFrom; close the batch results or finish the copy before the next statement")
+
+var setsIsolation = regexp.MustCompile(`(?i)^\s*SET\s+TRANSACTION\s+ISOLATION\s+LEVEL\s+(REPEATABLE|SERIALIZABLE)`)
+
+// Statement checks a statement before it runs.
+func (o *Observer) Statement(query string) {
+	switch {
+	case o == nil:
+	case o.unit.Transfers.Load() > 0:
+		o.report(logRejected, ErrBusy)
+	case Classify(query, false).Kind == Control:
+		o.report(logRejected, errControl)
+	case setsIsolation.MatchString(query):
+		o.report(logIsolation, nil)
+	case o.unit.MySQL:
+		if err := mysqlserver.Refuse(mysqlserver.FirstWords(query), query); err != nil {
+			o.report(logRejected, err)
+		}
+	}
+}
+
+// Transfer checks a batch or copy, which would occupy the connection until the call of end.
+func (o *Observer) Transfer() (end func()) {
+	if o == nil {
+		return func() {}
+	}
+	if o.unit.Transfers.Add(1) > 1 {
+		o.report(logRejected, ErrBusy)
+	}
+	return sync.OnceFunc(func() { o.unit.Transfers.Add(-1) })
+}
+
+// Result checks and returns the error of the statement or its rows.
+func (o *Observer) Result(err error) error {
+	switch {
+	case o == nil, err == nil:
+	case o.ctx.Err() != nil:
+		o.report(logCanceled, err)
+	case !o.inTx && aborts(err) && !o.unit.Conflicts(err): // a conflict only repeats the unit of work
+		o.unit.AfterSuccess(func() { o.report(logErrorTolerated, err) })
+	}
+	return err
+}
+
+// Abandon checks a query whose rows are closed before their end. Close does not report a cancellation.
+func (o *Observer) Abandon() {
+	if o != nil {
+		_ = o.Result(o.ctx.Err())
+	}
+}
+
+// Begin checks a transaction that the repository has begun.
+func (o *Observer) Begin(level sql.IsolationLevel) {
+	if o == nil {
+		return
+	}
+	// A stricter level is a difference too: a lock no longer lets the next statement see the latest rows.
+	if max(level, sql.LevelReadCommitted) != max(o.unit.Level, sql.LevelReadCommitted) {
+		o.report(logIsolation, nil)
+	}
+	o.unit.AfterSuccess(func() {
+		if !o.committed.Load() {
+			o.report(logRollback, nil)
+		}
+	})
+}
+
+// Commit logs the commit of that transaction.
+func (o *Observer) Commit() {
+	if o != nil {
+		o.committed.Store(true)
+		o.Inside(o.ctx).report(logCommit, nil)
+	}
+}

@@ -1,0 +1,45 @@
+package ambient
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+)
+
+// Logger writes each warning once per pool and call site. It uses the router's logger while a handler has a
+// transaction, and otherwise [log/slog].
+type Logger struct {
+	Gate     *connpool.Gate
+	reporter connpool.Reporter // of the call's own handler, if that is known
+}
+
+// LostContext logs a call that lacks the context of its unit of work.
+func (l Logger) LostContext(ctx context.Context, site string) { l.once(ctx, logContextLost, site, nil) }
+
+// once writes line. site and cause are optional.
+func (l Logger) once(ctx context.Context, line logline.Advisory, site string, cause error) {
+	if !l.Gate.FirstAt(line.Event + site) {
+		return
+	}
+	fields := map[string]any{}
+	if site != "" {
+		fields["call_site"] = site
+	}
+	if cause != nil {
+		fields["err"] = cause.Error()
+	}
+	if l.reporter == nil {
+		l.reporter = l.Gate.Reporter()
+	}
+	if l.reporter != nil {
+		l.reporter.Report(line, fields)
+		return
+	}
+	attrs := []any{"event", line.Event}
+	for name, value := range fields {
+		attrs = append(attrs, name, value)
+	}
+	slog.WarnContext(ctx, line.Message, append(attrs, "detail", line.Detail, "remedy", line.Remedy)...)
+}

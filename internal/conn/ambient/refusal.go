@@ -1,0 +1,87 @@
+package ambient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+)
+
+// ErrLostContext is uow.ErrLostContext.
+var ErrLostContext = errors.New("uow: a database call bypasses the transaction of its handler or Do callback")
+
+// The reasons for a [Refusal] that wrap ErrLostContext.
+var (
+	ErrNoContext = fmt.Errorf("%w; pass that context to the call, or uow.Detach(ctx) to commit it separately", ErrLostContext)
+	ErrLostDo    = fmt.Errorf("%w, because the enclosing Do did not get that context; pass it to Do, or uow.Detach(ctx) to commit separately", ErrLostContext)
+	errOnPool    = fmt.Errorf("%w; pass that context to pgxuow.Ambient instead of the pool, or uow.Detach(ctx) to commit the call separately", ErrLostContext)
+)
+
+// Refusal is the error for a call that would silently run outside its unit of work.
+type Refusal struct {
+	Reason error
+	Site   string
+}
+
+// Refuse returns a refusal for the current call site.
+func Refuse(reason error) *Refusal { return &Refusal{reason, introspect.CallSite()} }
+
+// Error begins with the site, because lists of failures shorten the middle of an error.
+func (r *Refusal) Error() string { return fmt.Sprintf("%s: %v", r.Site, r.Reason) }
+func (r *Refusal) Unwrap() error { return r.Reason }
+
+// The context of a refused call may not lead to its unit of work, so the refusal is recorded for its goroutine.
+var (
+	refusals atomic.Uint64 // counts all refusals
+	enforced sync.Map      // the *enforcement of each goroutine whose units of work must fail
+)
+
+type enforcement struct {
+	number  uint64
+	refusal *Refusal
+}
+
+// enforce makes the unit of work of ctx fail, and those that this goroutine is running. A caller that ignores
+// the error would otherwise commit without the write.
+func (r *Refusal) enforce(ctx context.Context) *Refusal {
+	if carrier, ok := ctx.Value(txmark.Carried{}).(Carrier); ok && carrier.HasOpen() {
+		carrier.Fail(r)
+	}
+	if inUnit, _ := introspect.Enclosing(); inUnit {
+		enforced.Store(goroutineID(), &enforcement{refusals.Add(1), r})
+	}
+	return r
+}
+
+// Refusals returns the argument for [RefusedSince]. Call it before the callback of a unit of work.
+func Refusals() uint64 { return refusals.Load() }
+
+// RefusedSince returns the last refusal in a callback that has just ended, or nil.
+func RefusedSince(before uint64) error {
+	if refusals.Load() == before {
+		return nil
+	}
+	goroutine := goroutineID()
+	found, ok := enforced.Load(goroutine)
+	if !ok {
+		return nil
+	}
+	if nested, _ := introspect.Enclosing(); !nested {
+		enforced.Delete(goroutine)
+	}
+	if last := found.(*enforcement); last.number > before {
+		return last.refusal
+	}
+	return nil
+}
+
+// ForgetRefusals replaces [RefusedSince] after a panic, whose stack still has the frames of the callback.
+func ForgetRefusals(before uint64) {
+	if refusals.Load() != before {
+		enforced.Delete(goroutineID())
+	}
+}

@@ -1,0 +1,218 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+)
+
+// Savepoint is a transaction that the application began inside a unit of work, or a nested Do.
+//
+// Other goroutines wait for its end. The savepoints of one goroutine can overlap in any way, but the server
+// keeps them on a stack. A release is therefore sent when the later savepoints have ended. A rollback also
+// undoes those savepoints, and the writes that were made beside it. That is a fault of the session.
+type Savepoint struct {
+	SavepointOptions
+	session   *Session
+	tx        Transaction
+	parent    *Savepoint
+	name      string
+	drop      func() (call func())
+	goroutine uint64 // that began it
+
+	// The session's turn guards these fields.
+	foreign int            // counts the writes that the savepoint covers, but that do not belong to it
+	marks   map[string]int // foreign at each statement of kind Mark
+	wrote   bool
+	ended   bool
+}
+
+// SavepointOptions configures [Scope.Begin].
+type SavepointOptions struct {
+	// Until rolls back the savepoint when it is canceled, as database/sql does. It may be nil.
+	Until context.Context
+	// ReadOnly is set if the application has declared that it will not write.
+	ReadOnly bool
+	// Callback is set for the savepoint of a Do or Join.
+	Callback bool
+	// Outermost is set if the savepoint contains every call. The session ends with it.
+	Outermost bool
+}
+
+var (
+	// ErrForeignWrite is the fault after a rollback that undid more than its own writes.
+	ErrForeignWrite = errors.New("uow: the unit of work must fail, because the rollback of a nested transaction also undid a write, message or transaction that was not part of it; " +
+		"roll back first, or use work.Do and pass its callback's context to all of them")
+	errLeftOpen = txmark.Unusable(errors.New("uow: a transaction that was begun inside the unit of work is still open; commit it or roll it back before returning"))
+)
+
+// rollbackTimeout limits a rollback, which must run even if its context is canceled.
+const rollbackTimeout = 5 * time.Second
+
+var savepoints atomic.Int64
+
+// SavepointName returns a name that is unique in the process, because a transaction passed to Join may
+// already contain savepoints of the library. If two had the same name, a rollback to the outer one would
+// stop at the inner one.
+func SavepointName() string { return "uow_" + strconv.FormatInt(savepoints.Add(1), 10) }
+
+// Begin creates a savepoint, and returns its scope.
+func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) {
+	sp := &Savepoint{SavepointOptions: opts, session: s.Session, tx: s.Tx, parent: s.Savepoint, name: SavepointName()}
+	if !opts.Outermost { // no call waits for it
+		sp.goroutine = goroutineID()
+	}
+	err := s.Use(ctx, Read, func() (Reader, error) {
+		err := s.Tx.Exec(ctx, "SAVEPOINT "+sp.name)
+		if err == nil {
+			sp.drop, s.Session.open = s.Tx.Callbacks(), append(s.Session.open, sp)
+		}
+		return nil, err
+	})
+	if err != nil {
+		return Scope{}, err
+	}
+	return Scope{Session: s.Session, Tx: s.Tx, Savepoint: sp}, nil
+}
+
+func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() != nil }
+
+// allows tracks the savepoints that are created in sp with SQL. It reports false for a rollback to one of
+// them that would undo a foreign write. sp may be nil.
+func (sp *Savepoint) allows(statement Statement) bool {
+	switch {
+	case sp == nil:
+	case statement.Kind == Undo:
+		return sp.marks[statement.name] == sp.foreign
+	case statement.Kind == Mark && sp.foreign > 0:
+		if sp.marks == nil {
+			sp.marks = map[string]int{}
+		}
+		sp.marks[statement.name] = sp.foreign
+	}
+	return true
+}
+
+// contains reports whether inner is sp, or was begun in sp. inner may be nil.
+func (sp *Savepoint) contains(inner *Savepoint) bool {
+	for ; inner != nil; inner = inner.parent {
+		if inner == sp {
+			return true
+		}
+	}
+	return sp.Outermost
+}
+
+// Release keeps the savepoint's writes. After an error, the caller must call Rollback.
+func (sp *Savepoint) Release(ctx context.Context) error {
+	s := sp.session
+	if err := s.take(ctx); err != nil {
+		return err
+	}
+	defer s.give()
+	switch err := s.settle(ctx); {
+	case err != nil:
+		return err
+	case sp.ended:
+		return sql.ErrTxDone
+	case slices.ContainsFunc(s.open, func(inner *Savepoint) bool { return inner != sp && !inner.ended && sp.contains(inner) }):
+		return errLeftOpen
+	}
+	return s.record(sp.release(ctx))
+}
+
+func (sp *Savepoint) release(ctx context.Context) error {
+	s := sp.session
+	sp.ended = true
+	if err := s.releaseEnded(ctx, sp.tx); err != nil {
+		sp.ended = false
+		return err
+	}
+	s.ended = sp.Outermost
+	s.wake()
+	return nil
+}
+
+// releaseEnded removes the savepoints that have ended from the top of the stack.
+func (s *Session) releaseEnded(ctx context.Context, tx Transaction) error {
+	keep := len(s.open)
+	for keep > 0 && s.open[keep-1].ended {
+		keep--
+	}
+	if keep == len(s.open) {
+		return nil
+	}
+	err := tx.Exec(ctx, "RELEASE SAVEPOINT "+s.open[keep].name)
+	if err == nil {
+		s.open = s.open[:keep]
+	}
+	return err
+}
+
+// Rollback undoes the savepoint's writes, even if ctx is canceled. It returns [sql.ErrTxDone] if the
+// savepoint has ended. After any other error, the session has a fault.
+func (sp *Savepoint) Rollback(ctx context.Context) error {
+	s := sp.session
+	s.turn <- struct{}{}
+	defer s.give()
+	if sp.ended || s.ended {
+		return sql.ErrTxDone
+	}
+	defer func() { s.ended = sp.Outermost }()
+	return sp.rollBack(ctx)
+}
+
+func (sp *Savepoint) rollBack(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+	defer cancel()
+	s := sp.session
+	err := s.yield(ctx)
+	if err == nil && sp.ReadOnly && !sp.wrote && sp.release(ctx) == nil {
+		return nil // there is nothing to undo, so the work beside it can stay
+	}
+	s.undone = append(s.undone, sp.drop())
+	defer s.wake()
+	sp.ended = true
+	end := slices.Index(s.open, sp) + 1
+	for _, later := range s.open[end:] {
+		if !later.ended && !sp.contains(later) {
+			sp.foreign++
+		}
+		later.ended = true
+	}
+	s.open = s.open[:end]
+	if err == nil {
+		err = sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
+		s.recovered()
+	}
+	if err == nil {
+		err = s.releaseEnded(ctx, sp.tx)
+	}
+	switch {
+	case err != nil:
+		return s.fail(err, nil)
+	case sp.foreign > 0:
+		return s.fail(ErrForeignWrite, sp.parent)
+	case sp.contains(s.faultIn):
+		s.fault, s.faultIn = nil, nil
+	}
+	return nil
+}
+
+// rollBackCanceled does not wait for database/sql, which rolls back in another goroutine. The next
+// statement could otherwise land in the savepoint.
+func (s *Session) rollBackCanceled(ctx context.Context) {
+	for {
+		i := slices.IndexFunc(s.open, func(sp *Savepoint) bool { return !sp.ended && sp.canceled() })
+		if i < 0 {
+			return
+		}
+		_ = s.open[i].rollBack(ctx) // an error is the session's fault
+	}
+}

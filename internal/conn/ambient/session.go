@@ -1,0 +1,179 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+)
+
+// Session lets the users of a transaction take turns on its connection. It records a fault, which
+// prevents the commit, if their calls could not have the effect that they have on a pool.
+type Session struct {
+	turn     chan struct{}           // holds a token during a turn
+	conflict atomic.Pointer[error]   // see Scope.Observe
+	failed   atomic.Pointer[failure] // see record
+
+	// The turn guards these fields.
+	reader     Reader       // the result that may still occupy the connection
+	open       []*Savepoint // as on the server, oldest first
+	calls      int
+	changed    chan struct{} // closed when a savepoint ends; nil unless a call waits for that
+	undone     []func()      // see give
+	fault      error
+	faultIn    *Savepoint // a rollback to this savepoint, or to its parents, removes the fault
+	ended      bool
+	statements map[string]*sql.Stmt // prepared in the transaction, which closes them
+}
+
+// NewSession returns the session for a transaction.
+func NewSession() *Session { return &Session{turn: make(chan struct{}, 1)} }
+
+// Reader is a result that occupies the connection after its call has returned.
+type Reader interface {
+	// Yield frees the connection for another statement, or returns an error. It can be called repeatedly.
+	Yield(ctx context.Context) error
+}
+
+var (
+	// ErrEnded is uow.ErrEnded.
+	ErrEnded = errors.New("uow: the transaction has already ended")
+	// ErrOpenRows is returned by a [Reader] whose rows the caller has not closed.
+	ErrOpenRows = txmark.Unusable(errors.New("uow: the rows of a query are still open; close them before the next statement"))
+
+	errLate = fmt.Errorf("%w; wait for all goroutines that use it before returning", ErrEnded)
+	// errConflict hides its cause, or a repository's retry loop would keep trying with the same snapshot.
+	errConflict = txmark.Unusable(errors.New("uow: the unit of work must start again after a conflict with another transaction"))
+)
+
+func (s *Session) take(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	select {
+	case s.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// give ends a turn, and then runs the callbacks of its rollbacks, which may need another turn.
+func (s *Session) give() {
+	due := s.undone
+	s.undone = nil
+	<-s.turn
+	for _, call := range due {
+		call()
+	}
+}
+
+// wake lets the calls that wait for a savepoint check again.
+func (s *Session) wake() {
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
+	}
+}
+
+// Exclusive calls fn in a turn, without freeing the connection. s may be nil.
+func (s *Session) Exclusive(fn func()) {
+	if s != nil {
+		s.turn <- struct{}{}
+		defer s.give()
+	}
+	fn()
+}
+
+// settle frees the connection, and returns the reason why the transaction cannot continue, if any.
+func (s *Session) settle(ctx context.Context) error {
+	if s.ended {
+		return errLate
+	}
+	if err := s.yield(ctx); err != nil {
+		return err
+	}
+	s.rollBackCanceled(ctx)
+	if s.conflict.Load() != nil {
+		return errConflict
+	}
+	return s.fault
+}
+
+// WithConflict adds the cause of a conflict to the error of a unit of work, which retries it. s may be nil.
+func (s *Session) WithConflict(err error) error {
+	if s == nil || err == nil {
+		return err
+	}
+	if cause := s.conflict.Load(); cause != nil && !errors.Is(err, *cause) {
+		return errors.Join(err, *cause)
+	}
+	return err
+}
+
+// Borrow calls fn, which sends no statement, while no other code uses the connection.
+func (s *Session) Borrow(fn func() error) error {
+	s.turn <- struct{}{}
+	defer s.give()
+	if s.ended {
+		return errLate
+	}
+	if err := s.yield(context.Background()); err != nil {
+		return err
+	}
+	return fn()
+}
+
+func (s *Session) yield(ctx context.Context) error {
+	if s.reader != nil {
+		before := s.failed.Load()
+		if err := s.reader.Yield(ctx); err != nil {
+			return err
+		}
+		if last := s.failed.Load(); last != before { // its site is that of the next call
+			s.failed.Store(&failure{err: last.err, site: "a query whose rows were still open at " + last.site})
+		}
+		s.reader = nil
+	}
+	return nil
+}
+
+// fail records a fault that a rollback to in removes, and returns err.
+func (s *Session) fail(err error, in *Savepoint) error {
+	if s.fault == nil {
+		s.fault, s.faultIn = txmark.Unusable(err), in
+	} else if in != s.faultIn {
+		s.faultIn = nil
+	}
+	return err
+}
+
+// Check is called when a handler or callback has returned. It waits for the running statement, and
+// returns an error if the transaction must not commit. If last is set, later calls fail. s may be nil.
+func (s *Session) Check(last bool) error {
+	if s == nil {
+		return nil
+	}
+	s.turn <- struct{}{}
+	defer s.give()
+	if s.ended {
+		return nil
+	}
+	err := s.settle(noWait)
+	if err == nil && len(s.open) > 0 {
+		err = errLeftOpen
+	}
+	s.ended = last
+	s.wake()
+	return err
+}
+
+// noWait keeps a [Reader] from waiting for code that will not run again.
+var noWait = func() context.Context {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	cancel(ErrOpenRows)
+	return ctx
+}()

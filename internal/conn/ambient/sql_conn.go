@@ -1,0 +1,198 @@
+package ambient
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+
+	"github.com/jmoiron/sqlx"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+)
+
+// querier is a *sql.Conn or a *sql.Tx.
+type querier interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
+}
+
+// conn is a virtual connection. database/sql does not use it concurrently.
+//
+// From its first statement until it returns to its own pool, it stays in one database session: that of a
+// unit of work, or that of a real connection. A *sql.Conn needs this for its settings and locks.
+type conn struct {
+	db *connector
+	checkout
+	tx        *sql.Tx   // set while a transaction is open outside a unit of work
+	savepoint Scope     // set while a transaction is open inside a unit of work
+	begun     *Observer // of tx, in a dry run
+	bound     []*stmt   // the statements whose field own is set
+}
+
+func (c *conn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
+
+// run calls fn with the transaction of scope, or with the real connection.
+func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
+	switch {
+	case scope.Session != nil:
+		err := scope.Run(ctx, statement, func(native any) (Reader, error) {
+			switch tx := native.(type) {
+			case *sql.Tx:
+				return fn(tx)
+			case *sqlx.Tx:
+				return fn(tx.Tx)
+			}
+			return nil, fmt.Errorf("uow: Ambient cannot use a transaction of type %T", native)
+		})
+		if err != nil && c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
+			c.spoil() // as after a refusal
+		}
+		return err
+	case c.tx != nil:
+		_, err := fn(c.tx)
+		return err
+	}
+	return c.onPool(ctx, func() error {
+		_, err := fn(c.pinned)
+		return err
+	})
+}
+
+// onPool calls fn when c has a real connection.
+func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
+	if c.pinned == nil {
+		if err := c.takeSlot(ctx); err != nil {
+			return err
+		}
+		if c.pinned, err = c.db.pool.Conn(ctx); err != nil {
+			return err
+		}
+	}
+	if err = fn(); errors.Is(err, driver.ErrBadConn) {
+		// database/sql retries, but its new connection is only virtual. After a restart of the server,
+		// the pings discard the pool's stale connections, which would use up those retries.
+		c.release()
+		for range c.db.pool.Stats().Idle {
+			if c.db.pool.PingContext(ctx) == nil {
+				break
+			}
+		}
+	}
+	return err
+}
+
+func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Result, err error) {
+	scope, err := c.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	scope.Observer.Statement(query)
+	err = c.run(ctx, scope, Classify(query, false), func(q querier) (_ Reader, err error) {
+		result, err = q.ExecContext(ctx, query, arguments(args)...)
+		return nil, err
+	})
+	return result, scope.Observer.Result(err)
+}
+
+func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Rows, err error) {
+	scope, err := c.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	scope.Observer.Statement(query)
+	err = c.run(ctx, scope, Classify(query, true), func(q querier) (Reader, error) {
+		source, err := q.QueryContext(ctx, query, arguments(args)...)
+		if err != nil {
+			return nil, err
+		}
+		r := newRows(source, scope)
+		result = r
+		return r, nil
+	})
+	return result, scope.Observer.Result(err)
+}
+
+// CheckNamedValue accepts every argument, because the real driver converts it.
+func (*conn) CheckNamedValue(*driver.NamedValue) error { return nil }
+
+func arguments(named []driver.NamedValue) []any {
+	args := make([]any, len(named))
+	for i, arg := range named {
+		if args[i] = arg.Value; arg.Name != "" {
+			args[i] = sql.Named(arg.Name, arg.Value)
+		}
+	}
+	return args
+}
+
+// Ping writes nothing, so it is never refused.
+func (c *conn) Ping(ctx context.Context) error {
+	scope, _ := c.db.router.Find(ctx)
+	if c.moves(scope) {
+		scope = c.home
+	}
+	if scope.Session != nil {
+		return scope.Use(ctx, Read, func() (Reader, error) { return nil, scope.Tx.Exec(ctx, "SELECT 1") })
+	}
+	return c.onPool(ctx, func() error { return c.pinned.PingContext(ctx) })
+}
+
+func (c *conn) Begin() (driver.Tx, error) { return c.BeginTx(context.Background(), driver.TxOptions{}) }
+
+func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+	scope, err := c.route(ctx)
+	if err != nil {
+		return nil, err
+	}
+	level := sql.IsolationLevel(opts.Isolation)
+	if scope.Session == nil {
+		err = c.onPool(ctx, func() (err error) {
+			c.tx, err = c.pinned.BeginTx(ctx, &sql.TxOptions{Isolation: level, ReadOnly: opts.ReadOnly})
+			return err
+		})
+	} else if err = scope.Tx.CheckIsolation(ctx, level); err == nil {
+		c.savepoint, err = scope.Begin(ctx, SavepointOptions{Until: ctx, ReadOnly: opts.ReadOnly})
+	}
+	if err != nil {
+		return nil, err
+	}
+	c.begun = scope.Observer
+	c.begun.Begin(level)
+	return transaction{c}, nil
+}
+
+// transaction ends the transaction that is open on a conn.
+type transaction struct{ c *conn }
+
+func (t transaction) end() (*sql.Tx, *Savepoint) {
+	t.c.unbind()
+	tx, sp := t.c.tx, t.c.savepoint.Savepoint
+	t.c.tx, t.c.savepoint, t.c.begun = nil, Scope{}, nil
+	return tx, sp
+}
+
+func (t transaction) Commit() error {
+	t.c.begun.Commit()
+	tx, sp := t.end()
+	if tx != nil {
+		return tx.Commit()
+	}
+	// database/sql has checked the context. A cancellation during the release would close the connection.
+	err := sp.Release(context.WithoutCancel(sp.Until))
+	if err != nil {
+		_ = sp.Rollback(sp.Until) // an error is the session's fault
+	}
+	return err
+}
+
+func (t transaction) Rollback() error {
+	tx, sp := t.end()
+	if tx != nil {
+		return tx.Rollback()
+	}
+	return sp.Rollback(sp.Until)
+}

@@ -1,0 +1,79 @@
+//go:build go1.27
+
+package ambient
+
+import (
+	"cmp"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+)
+
+// NextRow stores the values of the row, because Yield can advance the source before the row is scanned.
+func (r *rows) NextRow() error {
+	if n := len(r.Columns()); len(r.current) != n {
+		r.current = make([]driver.Value, n)
+	}
+	return r.Next(r.current)
+}
+
+// ScanColumn lets the real driver decode destinations such as slices and maps. It assigns the others from
+// the stored row, because each scan of the source decodes all columns.
+func (r *rows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
+	if introspect.IsStandardDestination(dest) {
+		return sql.ConvertAssign(scanCtx, dest, r.current[i])
+	}
+	if streaming, err := r.scanSource(i, dest); streaming {
+		return err
+	}
+	return r.scanBuffered(scanCtx, i, dest)
+}
+
+// scanSource scans a column of the source, if the source is still at the current row.
+func (r *rows) scanSource(i int, dest any) (streaming bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.streaming() {
+		return false, nil
+	}
+	targets := slices.Repeat([]any{skipColumn{}}, len(r.current))
+	targets[i] = dest
+	if err := r.source.Scan(targets...); err != nil {
+		// database/sql adds the column's index and name again.
+		return true, r.scope.Observe(cmp.Or(r.source.Err(), errors.Unwrap(err), err))
+	}
+	return true, nil
+}
+
+type skipColumn struct{}
+
+func (skipColumn) Scan(any) error { return nil }
+
+// scanBuffered scans a column after Yield. The result must equal that of scanSource, because another
+// goroutine can cause a Yield at any time.
+func (r *rows) scanBuffered(scanCtx driver.ScanContext, i int, dest any) error {
+	convert := func(cause error) error {
+		err := sql.ConvertAssign(scanCtx, dest, r.current[i])
+		if err == nil || cause == nil {
+			return err
+		}
+		return fmt.Errorf("%w; uow: these rows were read into memory for another statement of the unit of work, and the driver "+
+			"cannot decode them there (%w); scan into an sql.Scanner, or close the rows before the next statement starts", err, cause)
+	}
+	inner, err := introspect.DriverRows(r.origin)
+	if _, decodes := inner.(driver.RowsColumnScanner); !decodes || r.scope.Session == nil {
+		return convert(err)
+	}
+	typeName := r.ColumnTypeDatabaseTypeName(i)
+	return r.scope.Session.Borrow(func() error { // pgx's type map is not safe for concurrent use
+		column, err := introspect.ReadPGXColumn(inner, typeName)
+		if err != nil {
+			return convert(err)
+		}
+		return column.Scan(r.current[i], dest)
+	})
+}

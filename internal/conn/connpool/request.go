@@ -1,0 +1,108 @@
+package connpool
+
+import (
+	"container/list"
+	"context"
+	"database/sql"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+)
+
+// Request is a context that marks a handler transaction. Pass it directly to uow.UnitOfWork.Do or
+// Join. Contexts derived from it do not mark a transaction, so the limit does not apply to the
+// transactions that a handler begins itself.
+//
+// A Request can be used for consecutive transactions on one pool.
+type Request struct {
+	context.Context
+	// Spare is the number of connections to leave free. Zero selects a tenth of the pool, and at
+	// least one. A negative value exempts the transaction from the limit.
+	Spare int
+	// Urgent makes the request count as the oldest. It does not increase its consumer's share.
+	Urgent bool
+	// Members holds the contexts of the messages, if several share the transaction. The wait for a
+	// slot ends when any of them is canceled.
+	Members []context.Context
+	// Consumer identifies the share of the pool that the transaction uses, and names it in a [Stall].
+	Consumer string
+	// Reporter receives the transaction's problems.
+	Reporter Reporter
+
+	gate *Gate // set before the handler first runs
+
+	// gate.mu guards these fields.
+	parents        []*Request // see Gate.parentsOf
+	ready          chan struct{}
+	queued, nested *list.Element
+	arrival        int64     // orders the waiting requests
+	began          time.Time // zero until the transaction has a connection
+	waits          int64     // Stats.Waits at that time, or unread
+}
+
+// Reporter logs the problems of a handler transaction.
+type Reporter interface {
+	// ReportStall is called for the oldest of the transactions that have stalled.
+	ReportStall(Stall)
+	// ReportWeakIsolation is called before a nested Do that gets a weaker level than it asked for.
+	// An error fails that Do.
+	ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error
+	// Report logs a warning about the database calls of a handler.
+	Report(line logline.Advisory, fields map[string]any)
+}
+
+type requestKey struct{}
+
+// Value implements context.Context.
+func (r *Request) Value(key any) any {
+	if key == (requestKey{}) {
+		return r
+	}
+	return r.Context.Value(key)
+}
+
+// Carrier is the context of a message that is handled in a request's transaction, but whose context is
+// not derived from that request.
+type Carrier struct {
+	context.Context
+	Request *Request
+}
+
+// Value implements context.Context.
+func (c *Carrier) Value(key any) any {
+	if key == (requestKey{}) {
+		return c.Request
+	}
+	return c.Context.Value(key)
+}
+
+func requestIn(ctx context.Context) *Request {
+	r, _ := ctx.Value(requestKey{}).(*Request)
+	return r
+}
+
+// HoldsOnlyConnection reports whether ctx belongs to a request on a pool of one connection.
+func HoldsOnlyConnection(ctx context.Context) bool {
+	r := requestIn(ctx)
+	return r != nil && r.gate != nil && r.gate.size() == 1
+}
+
+// Limit returns how many transactions like r can be open on the pool. It returns 0 if there is no
+// limit, or if r has not been used yet.
+func (r *Request) Limit() int {
+	if r.gate == nil {
+		return 0
+	}
+	return r.limit(r.gate.size())
+}
+
+// limit returns the number of slots in a pool of the given size, or 0 if there is no limit.
+func (r *Request) limit(size int) int {
+	switch {
+	case size <= 0 || r.Spare < 0:
+		return 0
+	case r.Spare == 0:
+		return max(1, size-max(1, size/10))
+	}
+	return max(1, size-r.Spare)
+}

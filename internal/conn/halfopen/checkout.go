@@ -1,0 +1,81 @@
+package halfopen
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
+
+// Acquire calls checkOut with a timeout, because a pool may ping or close a half-open connection at
+// checkout. It retries until ctx is canceled, because the cause may be a busy pool or a slow connection attempt.
+func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Context) (C, error)) (C, error) {
+	for timeout := 2 * Interval; ; timeout = min(2*timeout, 12*Interval) {
+		began := time.Now()
+		limited, cancel := context.WithCancel(ctx)
+		timer := time.AfterFunc(timeout/2, func() { defer cancel(); m.awaitStandstill(limited, timeout/2) })
+		conn, err := checkOut(limited)
+		timedOut := limited.Err() != nil
+		timer.Stop()
+		cancel()
+		if err != nil && pastDeadline(ctx) {
+			timeutil.Sleep(ctx, Interval/5) // a dial can time out before the context's timer fires
+		}
+		if err == nil || !timedOut {
+			m.starved.Store(nil)
+			return conn, err
+		}
+		m.noteStarved(began)
+		if ctx.Err() != nil {
+			return conn, err
+		}
+		if m.pool.Available() || errors.Is(err, ErrUnresponsive) { // the call was not waiting for a busy pool
+			m.Report(Instant)
+		}
+	}
+}
+
+func pastDeadline(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && !time.Now().Before(deadline)
+}
+
+// awaitStandstill waits for a period, and then while the pool's queue moves. A retry would lose its place.
+func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
+	for range 12 { // limited, because the checkout may be in a ping instead of the queue
+		before := m.pool.Served()
+		if !timeutil.Sleep(ctx, period) || m.pool.Served() == before || m.pool.Available() {
+			return
+		}
+	}
+}
+
+var errStarved = errors.New("uow: the pool has no free connection, although the server has no long transaction; " +
+	"check for stuck queries on the pool, and set connect_timeout in the connection string")
+
+// noteStarved records a checkout that timed out. It detects a pool whose connections are all stuck in calls that
+// have no watch, such as connection attempts. Long transactions, such as joined ones, make a pool only busy.
+func (m *Monitor) noteStarved(began time.Time) {
+	m.starved.CompareAndSwap(nil, &began)
+	since := m.starved.Load()
+	if since == nil || time.Since(*since) < defaultTimeout() || m.held.Load() > 0 || !m.server.listsTransactions {
+		return
+	}
+	go func() {
+		sessions := m.snapshot().sessions
+		if sessions == nil {
+			return
+		}
+		busy := false
+		for _, s := range sessions {
+			busy = busy || s.Age >= Interval
+		}
+		if busy {
+			m.starved.CompareAndSwap(since, nil)
+		} else {
+			m.stuck.Store(since)
+			m.pool.CloseEnded()
+		}
+	}()
+}

@@ -1,0 +1,185 @@
+package halfopen
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+)
+
+// Query runs a statement that has no arguments, and returns the last column of its rows.
+type Query func(statement string) ([]string, error)
+
+// Server describes a kind of database server.
+type Server struct {
+	// List returns the sessions of the current user in which a statement may be running. It returns nil if
+	// the list could be incomplete.
+	List func(Query) Sessions
+
+	listsTransactions bool // List includes transactions that are between statements
+}
+
+// The supported servers. MySQL includes MariaDB.
+var (
+	Postgres = Server{List: listPostgres, listsTransactions: true}
+	MySQL    = Server{List: listMySQL}
+)
+
+// Sessions maps identifiers to sessions.
+type Sessions map[string]Session
+
+// Session is a connection on the server's side.
+type Session struct {
+	Age     time.Duration // of its transaction on PostgreSQL, and of its statement on MySQL
+	Running bool          // false between two statements, and if the session is hidden
+	Locked  bool          // waiting for a lock; only on PostgreSQL
+}
+
+// These queries read only the server's list of sessions, and need no privileges. Each row holds an age,
+// an identifier and a state.
+const (
+	// A transaction whose statements follow each other closely counts as active; see [SocketConn].
+	postgresSessions = `SELECT greatest(0, extract(epoch FROM now() - xact_start))::numeric(20, 3) || 's '
+	|| CASE WHEN pid = pg_backend_pid() THEN 'self' ELSE pid || '/' || extract(epoch FROM xact_start) END || ' '
+	|| CASE WHEN wait_event_type = 'Lock' THEN 'locked' WHEN state_change > now() - interval '1 second' THEN 'active' ELSE state END
+FROM pg_stat_activity
+WHERE usename = session_user AND datname = current_database() AND xact_start IS NOT NULL AND NOT pg_is_in_recovery()`
+
+	mysqlSessions = `SELECT CONCAT(TIME, 's ', IF(ID = CONNECTION_ID(), 'self', ID), ' active') FROM information_schema.PROCESSLIST
+WHERE COMMAND <> 'Sleep' AND USER = SUBSTRING_INDEX(USER(), '@', 1)`
+)
+
+// PostgresProcesses returns the session's process ID and a list of all process IDs, which every role can read.
+// The list is NULL on a standby, because the pool may be connected to several.
+const PostgresProcesses = `SELECT pg_backend_pid(), string_agg(pid::text, ' ') FROM pg_stat_activity WHERE NOT pg_is_in_recovery()`
+
+func listPostgres(query Query) Sessions {
+	defer func() { _, _ = query("ROLLBACK") }()
+	// A role that the connection string sets may be unable to see the sessions of the login role.
+	for _, statement := range []string{"BEGIN", "SET LOCAL ROLE NONE"} {
+		if _, err := query(statement); err != nil {
+			return nil
+		}
+	}
+	return parseSessions(query(postgresSessions))
+}
+
+func listMySQL(query Query) Sessions {
+	// With several primaries, the statement may be running on another node. Other servers reject these variables.
+	for _, multiPrimary := range []string{"@@global.wsrep_on", "NOT @@global.group_replication_single_primary_mode"} {
+		if rows, _ := query("SELECT 'yes' FROM DUAL WHERE " + multiPrimary); len(rows) > 0 {
+			return nil
+		}
+	}
+	// The list does not identify transactions, so only repeated samples exclude sessions that run short statements.
+	const samples = 20
+	busy := sampleMySQL(query)
+	for began, i := time.Now(), 1; i < samples && len(busy) > 0 && time.Since(began) < Interval/5; i++ {
+		time.Sleep(Interval / 500)
+		next := sampleMySQL(query)
+		if next == nil {
+			return nil
+		}
+		busy.retain(next)
+	}
+	return busy
+}
+
+func sampleMySQL(query Query) Sessions {
+	sessions := parseSessions(query(mysqlSessions))
+	if running, _ := query("SHOW GLOBAL STATUS LIKE 'Threads_running'"); sessions != nil && !slices.Equal(running, []string{"1"}) {
+		sessions["hidden"] = Session{} // see [Opaque]
+	}
+	return sessions
+}
+
+func parseSessions(rows []string, err error) Sessions {
+	if err != nil {
+		return nil
+	}
+	sessions := Sessions{}
+	for _, row := range rows {
+		fields := strings.Fields(row)
+		if len(fields) < 3 {
+			return nil
+		}
+		age, err := time.ParseDuration(fields[0])
+		if err != nil {
+			return nil
+		}
+		sessions[fields[1]] = Session{Age: age, Running: fields[2] != "idle", Locked: fields[2] == "locked"}
+	}
+	if _, listed := sessions["self"]; !listed { // for example, with track_activities off
+		return nil
+	}
+	delete(sessions, "self")
+	return sessions
+}
+
+// retain removes the sessions that are not in newer, and updates the others.
+func (s Sessions) retain(newer Sessions) {
+	for id := range s {
+		if session, found := newer[id]; found {
+			s[id] = session
+		} else {
+			delete(s, id)
+		}
+	}
+}
+
+// snapshot is the result of one check of the server.
+type snapshot struct {
+	began     time.Time
+	responded bool
+	sessions  Sessions // nil if unknown
+}
+
+// snapshot checks the server. Concurrent watches share a check, so they need only one connection.
+func (m *Monitor) snapshot() snapshot {
+	oldest := time.Now().Add(-Interval * 4 / 5) // later than the caller's previous check
+	m.asking.Lock()
+	defer m.asking.Unlock()
+	if m.latest.began.After(oldest) {
+		return m.latest
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), Interval)
+	defer cancel()
+	m.latest = snapshot{began: time.Now()}
+	result := make(chan snapshot, 1)
+	go func(s snapshot) { // lib/pq may ignore ctx
+		defer func() { _ = recover(); result <- s }() // the application's driver hooks run here
+		err := m.pool.Direct(ctx, func(query Query) error {
+			// A pooler accepts connections even if it has no free server connection.
+			_, err := query("SELECT 'ping'")
+			if s.responded = err == nil; s.responded {
+				s.sessions = m.server.List(query)
+			}
+			return err
+		})
+		s.responded = s.responded || health.AtConnectionLimit(err) // half-open sessions may use up the limit
+	}(m.latest)
+	select {
+	case m.latest = <-result:
+	case <-ctx.Done():
+	}
+	return m.latest
+}
+
+// Blocks reports whether statement times out on a temporary connection that otherwise responds. m may be nil.
+func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
+	if m == nil {
+		return false
+	}
+	_ = m.pool.Direct(ctx, func(query Query) error {
+		_, err := query("BEGIN") // can wait for a busy pooler
+		if err == nil {
+			_, err = query(statement)
+			blocks = err != nil && ctx.Err() != nil
+			_, _ = query("ROLLBACK")
+		}
+		return err
+	})
+	return blocks
+}

@@ -1,0 +1,44 @@
+package halfopen
+
+import (
+	"net"
+	"syscall"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+)
+
+// SocketConn is the [Conn] for a connection without a *sql.Conn.
+//
+// It detects a wait by queuing behind the driver's read or write. That queue is not fair, so consecutive
+// statements can look like a single wait. So can the background read that pgx starts after a slow write.
+type SocketConn struct{ Socket net.Conn }
+
+// AwaitResponse implements [Conn].
+func (c SocketConn) AwaitResponse() {
+	if raw := c.raw(); raw != nil {
+		nothing := func(uintptr) bool { return true }
+		_, _ = raw.Write(nothing), raw.Read(nothing)
+	}
+}
+
+// raw returns nil if a custom dialer's connection has no socket.
+func (c SocketConn) raw() (raw syscall.RawConn) {
+	if socket, ok := introspect.InnermostConn(c.Socket).(syscall.Conn); ok {
+		raw, _ = socket.SyscallConn()
+	}
+	return raw
+}
+
+// IsOpen reports whether the socket is known to be open.
+func (c SocketConn) IsOpen() bool {
+	raw := c.raw()
+	return raw != nil && raw.Control(func(uintptr) {}) == nil
+}
+
+// CloseSocket implements [Conn]. It bypasses TLS, whose Close can block.
+func (c SocketConn) CloseSocket() bool {
+	if c.Socket != nil {
+		_ = introspect.InnermostConn(c.Socket).Close()
+	}
+	return c.Socket != nil
+}

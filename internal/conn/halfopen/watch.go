@@ -1,0 +1,166 @@
+package halfopen
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
+
+// Conn is a connection that the library has checked out. Its methods run concurrently with the driver.
+type Conn interface {
+	// AwaitResponse blocks while the driver is waiting for the server.
+	AwaitResponse()
+	// CloseSocket ends that wait. It returns false if the socket is unknown.
+	CloseSocket() bool
+}
+
+// Watch observes a connection from its checkout to its release. It costs one timer, unless the
+// connection is held for more than a second.
+type Watch struct {
+	monitor *Monitor
+	ctx     context.Context
+	conn    Conn
+	began   time.Time
+	timer   *time.Timer
+	kind    atomic.Int32
+
+	mu              sync.Mutex
+	stopped, closed bool
+	stop            context.CancelFunc // ends run; nil until it starts
+	last            context.Context    // see OnCancel
+	interrupt       func()             // see OnCancel
+	unregister      func() bool        // undoes register
+}
+
+// Watch starts watching conn. The caller must call [Watch.Stop]. If the driver ignores the cancellation
+// of ctx, the watch interrupts it.
+func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
+	m.held.Add(1)
+	w := &Watch{monitor: m, ctx: ctx, conn: conn, began: time.Now()}
+	w.timer = time.AfterFunc(Interval/5, w.run)
+	return w
+}
+
+// SetKind sets the kind of the following calls, and returns the previous kind. The default is [Opaque].
+func (w *Watch) SetKind(kind Kind) Kind { return Kind(w.kind.Swap(int32(kind))) }
+
+// CloseOnCancel closes the socket if ctx is canceled before [Watch.Stop]. It is for the last call on the
+// connection. It has no effect during the first second of the watch, so it costs a short transaction nothing.
+func (w *Watch) CloseOnCancel(ctx context.Context) { w.OnCancel(ctx, nil) }
+
+// OnCancel is like [Watch.CloseOnCancel], but calls interrupt instead, unless it is nil.
+func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.last, w.interrupt = ctx, interrupt
+	w.register()
+}
+
+// register reacts to the cancellation of w.last, once run has started. w.mu must be held.
+func (w *Watch) register() {
+	if w.last == nil || w.stop == nil || w.stopped {
+		return
+	}
+	if w.interrupt == nil {
+		w.interrupt = w.closeSocket
+	}
+	w.unregister = context.AfterFunc(w.last, w.interrupt)
+}
+
+// Stop ends the watch, which does not close the socket afterward.
+func (w *Watch) Stop() {
+	w.timer.Stop()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.stopped {
+		w.monitor.starved.Store(nil)
+		w.monitor.held.Add(-1)
+	}
+	w.stopped = true
+	if w.stop != nil {
+		w.stop()
+	}
+	if w.unregister != nil {
+		w.unregister()
+	}
+	w.last, w.unregister = nil, nil // an idle connection can refer to w, and must not retain a delivery
+}
+
+// Closed reports whether the watch has closed the socket.
+func (w *Watch) Closed() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.closed
+}
+
+// Explain replaces an error with [ErrUnresponsive] if the watch has closed the socket.
+func (w *Watch) Explain(err error) error {
+	if err != nil && w.Closed() {
+		return ErrUnresponsive
+	}
+	return err
+}
+
+func (w *Watch) run() {
+	held, stop := context.WithCancel(context.Background())
+	defer stop()
+	w.mu.Lock()
+	w.stop = stop
+	w.register()
+	running := !w.stopped
+	w.mu.Unlock()
+	for ; running; running = timeutil.Sleep(held, Interval/5) {
+		w.follow(held)
+	}
+}
+
+// follow checks the current call until it is answered or held is canceled.
+func (w *Watch) follow(held context.Context) {
+	pending, answered := context.WithCancel(held)
+	go func() { defer answered(); w.conn.AwaitResponse() }()
+	m, began := w.monitor, time.Now()
+	c := call{timeout: m.timeout()}
+	blocked, reported := false, false
+	defer func() {
+		if blocked {
+			m.blocked.Add(-1)
+		}
+	}()
+	for timeutil.Sleep(pending, Interval) {
+		if w.ctx.Err() != nil {
+			c.canceledChecks++
+		}
+		s := m.snapshot()
+		if pending.Err() != nil {
+			return
+		}
+		c.kind, c.besideFault = Kind(w.kind.Load()), m.faultSince(w.began)
+		c.waited, c.timeout = time.Since(began), min(c.timeout, m.timeout())
+		c.observe(s, time.Since(w.began))
+		if c.failsReadiness() && !blocked {
+			blocked = true
+			m.blocked.Add(1)
+		}
+		if c.isEvidence() && !reported {
+			reported = true
+			m.Report(c.kind)
+		}
+		if c.expired() && pending.Err() == nil {
+			if c.canceledChecks == 0 {
+				m.extend(c.timeout, w.began)
+			}
+			w.closeSocket()
+		}
+	}
+}
+
+func (w *Watch) closeSocket() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.stopped && !w.closed {
+		w.closed = w.conn.CloseSocket()
+	}
+}

@@ -1,0 +1,86 @@
+package notify
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
+
+const (
+	// The pause after a flush doubles from minPause to maxPause while tokens keep arriving. A single
+	// message is therefore announced immediately, and a steady load costs 20 flushes per second.
+	minPause = 5 * time.Millisecond
+	maxPause = 50 * time.Millisecond
+
+	// maxTokens keeps a payload below PostgreSQL's limit of 8,000 bytes. It also bounds memory, since
+	// queue names can come from external input.
+	maxTokens = 400
+)
+
+// A coalescer collects tokens and passes them to flush in the background. It runs a goroutine only
+// while tokens are arriving.
+type coalescer struct {
+	// flush receives the context of the latest add, and the distinct tokens. It receives no tokens if
+	// there were more than maxTokens.
+	flush   func(ctx context.Context, tokens []string)
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	ctx     context.Context
+	pending map[string]int // how many more flushes include each token
+	flushed chan struct{}  // closed after the next flush; nil while no goroutine runs
+}
+
+// add includes the tokens in the next few flushes, as given by times. The returned channel is
+// closed after the first of them. Canceling ctx ends the pauses.
+func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.flushed == nil {
+		c.pending, c.flushed = map[string]int{}, make(chan struct{})
+		c.running.Go(c.run)
+	}
+	c.ctx = ctx
+	for _, token := range tokens {
+		if left, known := c.pending[token]; known || len(c.pending) <= maxTokens {
+			c.pending[token] = max(left, times)
+		}
+	}
+	return c.flushed
+}
+
+func (c *coalescer) run() {
+	for pause := minPause; ; pause = min(2*pause, maxPause) {
+		ctx, tokens, flushed := c.take()
+		if flushed == nil {
+			return
+		}
+		if len(tokens) > maxTokens {
+			tokens = nil
+		}
+		c.flush(ctx, tokens)
+		close(flushed)
+		timeutil.Sleep(ctx, pause)
+	}
+}
+
+// take returns the arguments of the next flush, and the channel to close after it. If there are no
+// tokens, the channel is nil and the caller must exit.
+func (c *coalescer) take() (ctx context.Context, tokens []string, flushed chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.pending) == 0 {
+		c.ctx, c.flushed = nil, nil
+		return nil, nil, nil
+	}
+	for token := range c.pending {
+		tokens = append(tokens, token)
+		if c.pending[token]--; c.pending[token] == 0 {
+			delete(c.pending, token)
+		}
+	}
+	flushed, c.flushed = c.flushed, make(chan struct{})
+	return c.ctx, tokens, flushed
+}

@@ -1,0 +1,116 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"database/sql/driver"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+)
+
+// FromDriver returns a Conn for a connection of lib/pq or pgx. The caller must have exclusive use
+// of conn, and must close it afterward.
+//
+// It also recognizes wrappers that embed the driver's connection, such as those of tracing
+// libraries. A connection from stdlib.OpenDBFromPool is not used, because listening would occupy a
+// connection of the pgx pool.
+func FromDriver(conn any) (Conn, error) {
+	c, err := introspect.Postgres(conn)
+	switch {
+	case err != nil:
+		return Conn{}, err
+	case c == nil:
+		return Conn{}, fmt.Errorf("%w with the driver connection %T", errors.ErrUnsupported, conn)
+	case c.Borrowed: // listening would keep the connection from the pgx pool
+		return Conn{}, fmt.Errorf("%w on a *sql.DB that borrows its connections from a pgx pool", errors.ErrUnsupported)
+	case c.Wait != nil:
+		return Conn{PID: c.PID, Exec: execOn(c.Execer), Wait: c.Wait}, nil
+	}
+	return fromPQ(c), nil
+}
+
+// CheckDriver opens a connection, and logs [logline.Unreadable] if a listener would do so. It leaves
+// connection failures to the listener.
+//
+// That happens if the internals of lib/pq, pgx or database/sql have changed. Under Strict, the
+// router calls it, and startup then fails.
+func (n *Notifier) CheckDriver(ctx context.Context, logger watermill.LoggerAdapter) {
+	if n == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { result <- n.cfg.Driver.Dedicated(ctx, func(Conn) error { return nil }) }()
+	select {
+	case err := <-result:
+		logline.IfUnreadable(logger, err, pollsInstead)
+	case <-ctx.Done(): // some drivers cannot interrupt a connection attempt
+	}
+}
+
+const pollsInstead = "The process cannot listen for notifications, so it polls. No message is lost."
+
+// execOn returns the Exec function of a Conn. It bypasses the wrappers of conn.
+func execOn(conn driver.ExecerContext) func(context.Context, string) (int64, error) {
+	return func(ctx context.Context, statement string) (int64, error) {
+		result, err := conn.ExecContext(ctx, statement, nil)
+		if err != nil {
+			return 0, err
+		}
+		return result.RowsAffected()
+	}
+}
+
+// fromPQ reads from the socket of a lib/pq connection. The driver's own Listener needs a connection
+// string, which a pool with a custom connector does not have.
+func fromPQ(c *introspect.PostgresConn) Conn {
+	interruptOn := func(ctx context.Context) (stop func() bool) {
+		return context.AfterFunc(ctx, func() { _ = c.Socket.SetReadDeadline(time.Now()) })
+	}
+	return Conn{
+		PID: c.PID,
+		Exec: func(ctx context.Context, statement string) (int64, error) {
+			defer interruptOn(ctx)()
+			return execOn(c.Execer)(context.WithoutCancel(ctx), statement)
+		},
+		Wait: func(ctx context.Context) (string, error) {
+			defer interruptOn(ctx)()
+			return readNotification(c.Reader)
+		},
+	}
+}
+
+// maxMessage is far above the size of any message that the server sends to an idle connection.
+const maxMessage = 1 << 20
+
+// readNotification returns the payload of the next NotificationResponse, and skips other messages.
+// See https://www.postgresql.org/docs/current/protocol-message-formats.html.
+func readNotification(r io.Reader) (string, error) {
+	for {
+		var header [5]byte // the type, and a length that includes itself
+		if _, err := io.ReadFull(r, header[:]); err != nil {
+			return "", fmt.Errorf("read a notification: %w", err)
+		}
+		size := binary.BigEndian.Uint32(header[1:]) - 4
+		if size > maxMessage {
+			return "", fmt.Errorf("read a notification: the server sent a message of %d bytes", size)
+		}
+		body := make([]byte, size)
+		if _, err := io.ReadFull(r, body); err != nil {
+			return "", fmt.Errorf("read a notification: %w", err)
+		}
+		if header[0] == 'A' && size > 4 { // a process ID, then the channel and the payload, each ending in NUL
+			_, payload, _ := bytes.Cut(body[4:size-1], []byte{0})
+			return string(payload), nil
+		}
+	}
+}

@@ -1,0 +1,211 @@
+package notify
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
+
+// The reconnect backoff doubles between these limits.
+const (
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 10 * time.Second
+)
+
+// maxSilence is how long a connection is kept without a notification. A proxy can keep a connection
+// open after it has lost the server, and a listener cannot tell that from an idle database.
+const maxSilence = 2 * time.Minute
+
+var (
+	errPooler = fmt.Errorf("%w through a connection pooler", errors.ErrUnsupported)
+	errSilent = errors.New("no notification arrived")
+)
+
+// A listener keeps one connection listening, and passes its notifications to the watchers.
+type listener struct {
+	cfg      Config
+	incoming coalescer // keeps many producers from causing a claim each
+	cancel   context.CancelFunc
+	done     chan struct{}
+
+	mu       sync.Mutex
+	watchers map[string][]*Watcher // by token
+}
+
+func newListener(cfg Config) *listener {
+	l := &listener{cfg: cfg, done: make(chan struct{}), watchers: map[string][]*Watcher{}}
+	l.incoming.flush = func(_ context.Context, tokens []string) { l.wake(tokens) }
+	return l
+}
+
+func (l *listener) add(token string, w *Watcher) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.watchers[token] = append(l.watchers[token], w)
+}
+
+// remove reports whether w was the last watcher.
+func (l *listener) remove(token string, w *Watcher) (last bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.watchers[token] = slices.DeleteFunc(l.watchers[token], func(other *Watcher) bool { return other == w })
+	if len(l.watchers[token]) == 0 {
+		delete(l.watchers, token)
+	}
+	return len(l.watchers) == 0
+}
+
+// start listens until l.cancel is called. It keeps the values of ctx for the driver's hooks.
+func (l *listener) start(ctx context.Context) {
+	ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	go func() {
+		defer close(l.done)
+		l.run(ctx)
+		l.incoming.running.Wait()
+	}()
+}
+
+// run reconnects with backoff until ctx is canceled, or until listening proves to be unsupported.
+func (l *listener) run(ctx context.Context) {
+	interrupted := false
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		connecting, cancel := context.WithTimeout(ctx, maxSilence)
+		err := l.cfg.Driver.Dedicated(connecting, func(conn Conn) error {
+			if err := l.listen(ctx, conn); err != nil {
+				return err
+			}
+			if interrupted {
+				logResumed.Log(l.logger(), nil)
+			}
+			interrupted, backoff = false, minBackoff
+			l.wake(nil) // for the rows that were committed while no connection was listening
+			return l.receive(ctx, conn)
+		})
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case errors.Is(err, errSilent):
+			continue
+		case errors.Is(err, introspect.ErrUnreadable):
+			logline.IfUnreadable(l.logger(), err, pollsInstead)
+			fallthrough
+		case errors.Is(err, errors.ErrUnsupported):
+			logUnavailable.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
+			return
+		case !interrupted:
+			interrupted = true
+			logInterrupted.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
+		}
+		if !timeutil.Sleep(ctx, backoff/2+rand.N(backoff/2)) {
+			return
+		}
+	}
+}
+
+// listen subscribes conn to the channel, unless conn leads to a connection pooler. A pooler in
+// transaction mode would pass the notifications to its other clients, and pgx buffers those without
+// limit. Poolers are recognized by the process ID, which they make up.
+func (l *listener) listen(ctx context.Context, conn Conn) error {
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+	direct, err := int64(1), error(nil)
+	if !l.cfg.Direct {
+		direct, err = conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
+	}
+	if err == nil && direct == 0 {
+		return errPooler
+	}
+	if err == nil {
+		_, err = conn.Exec(ctx, "LISTEN "+channel)
+	}
+	if refused(err) {
+		return fmt.Errorf("%w on this server: %w", errors.ErrUnsupported, err)
+	}
+	return err
+}
+
+// receive passes on notifications until the connection fails or stays silent, or ctx is canceled.
+func (l *listener) receive(ctx context.Context, conn Conn) error {
+	waiting, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(maxSilence, func() { cancel(errSilent) })
+	defer silence.Stop()
+	for {
+		payload, err := conn.Wait(waiting)
+		if err != nil {
+			return cmp.Or(context.Cause(waiting), err)
+		}
+		silence.Reset(maxSilence)
+		if tokens := strings.Fields(payload); len(tokens) == 0 {
+			l.incoming.add(ctx, 1, anyQueue)
+		} else if tokens = l.watched(tokens); len(tokens) > 0 {
+			l.incoming.add(ctx, 1, tokens...)
+		}
+	}
+}
+
+// anyQueue is the token for an empty payload.
+const anyQueue = ""
+
+// watched removes the tokens of other services' queues, whose traffic would delay ours. It also
+// removes the reports, and passes them to their watchers in order; see [Standby].
+func (l *listener) watched(tokens []string) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(tokens, func(token string) bool {
+		if queue, report, ok := strings.Cut(token, reportSeparator); ok {
+			for _, w := range l.watchers[queue] {
+				if w.Standby != nil {
+					w.Standby.receive(report)
+				}
+			}
+		}
+		return l.watchers[token] == nil
+	})
+}
+
+// wake wakes the watchers of the tokens. Without tokens, it makes all watchers poll.
+func (l *listener) wake(tokens []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, token := range tokens {
+		for _, w := range l.watchers[token] {
+			w.Wake()
+		}
+	}
+	if len(tokens) > 0 && !slices.Contains(tokens, anyQueue) {
+		return
+	}
+	for _, watchers := range l.watchers {
+		for _, w := range watchers {
+			w.Poll()
+		}
+	}
+}
+
+// logger returns the logger of any watcher that has one.
+func (l *listener) logger() watermill.LoggerAdapter {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, watchers := range l.watchers {
+		for _, w := range watchers {
+			if !logline.Discards(w.Logger) {
+				return w.Logger
+			}
+		}
+	}
+	return watermill.NopLogger{}
+}

@@ -1,0 +1,194 @@
+// Package notify wakes the forwarders and inbox subscribers of other processes with PostgreSQL's
+// LISTEN and NOTIFY.
+//
+// A notification is only a hint that a queue may have due rows. It can be lost or repeated, so
+// receivers also poll.
+package notify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/ctxlink"
+)
+
+const (
+	// Outbox is the queue name of the outbox. No inbox queue has an empty name.
+	Outbox = ""
+
+	// channel and the payload format are shared with other releases, so they must not change. A
+	// payload is a space-separated list of queue tokens. An empty payload means all queues. Receivers
+	// ignore unknown tokens, such as the reports of a [Standby] in earlier releases.
+	channel = "watermill_inbox"
+
+	statementTimeout = 5 * time.Second
+	// firstWait is the time from a Notifier's first announcement during which callers may wait.
+	firstWait = 250 * time.Millisecond
+	// repeats is how often a change in a joined transaction is announced. The growing pauses
+	// between notifications spread them over at least 75 ms.
+	repeats = 5
+)
+
+// Driver is implemented by the driver adapters that support notifications.
+type Driver interface {
+	// Pool returns a comparable value that identifies the connection pool.
+	Pool() any
+	// ExecOnPool runs a statement without arguments on the pool, outside any transaction.
+	ExecOnPool(ctx context.Context, statement string) error
+	// Dedicated opens a connection outside the pool and passes it to use. ctx limits only the
+	// connection attempt. The error matches [errors.ErrUnsupported] if the driver cannot receive
+	// notifications, or introspect.ErrUnreadable if the driver has changed.
+	Dedicated(ctx context.Context, use func(Conn) error) error
+}
+
+// Conn is a connection that is used only for listening.
+type Conn struct {
+	// PID is the server process ID that was reported when the connection was opened.
+	PID uint32
+	// Exec runs a statement without arguments, and returns its row count.
+	Exec func(ctx context.Context, statement string) (int64, error)
+	// Wait returns the payload of the next notification.
+	Wait func(ctx context.Context) (string, error)
+}
+
+// Config configures a [Notifier].
+type Config struct {
+	Driver Driver
+	// Direct is the application's assurance that the driver's connections keep their server session.
+	Direct bool
+	// OutboxTable and InboxTable are the table names without a schema. Processes can reach one table
+	// with or without naming its schema.
+	OutboxTable, InboxTable string
+}
+
+// A Notifier sends and receives the notifications of one unit of work. A nil Notifier does nothing.
+type Notifier struct {
+	cfg         Config
+	outgoing    coalescer
+	reports     coalescer   // separate, so that a report never delays an announcement
+	unsupported atomic.Bool // the server has no NOTIFY, or this role may not use it
+
+	mu        sync.RWMutex
+	local     map[<-chan struct{}]int // the number of watchers by Watcher.Local
+	waitUntil time.Time               // the end of firstWait
+	awaited   map[string]bool         // the tokens for which a caller has waited
+}
+
+// New returns a notifier. It does not connect to the database.
+func New(cfg Config) *Notifier {
+	n := &Notifier{cfg: cfg, local: map[<-chan struct{}]int{}}
+	n.outgoing.flush, n.reports.flush = n.send, n.sendReports
+	return n
+}
+
+// Announce notifies the watchers of the queues in the background. Call it after the commit: NOTIFY
+// inside a transaction takes a server-wide lock until that transaction has committed.
+//
+// During [firstWait], the first call for each queue waits for its notification, so that a program
+// that exits right after its commit still wakes the receivers.
+//
+// The notification keeps the values of ctx, because the pool's hooks may require them. Canceling ctx
+// has no effect.
+//
+// Other calls never wait, so their notifications can be lost if the program exits immediately. The
+// sender and the receiver can each delay a wake-up by 50 ms. In a queue that was just claimed, a
+// backdated or replayed message can take about a second longer.
+func (n *Notifier) Announce(ctx context.Context, queues ...string) {
+	if n == nil || len(queues) == 0 || n.unsupported.Load() {
+		return
+	}
+	tokens := make([]string, len(queues))
+	for i, queue := range queues {
+		tokens[i] = n.token(queue)
+	}
+	ctx = context.WithoutCancel(ctx)
+	flushed := n.outgoing.add(ctx, 1, tokens...)
+	if limit := n.waitLimit(tokens); limit > 0 {
+		timeutil.Sleep(ctx, limit, flushed)
+	}
+}
+
+// waitLimit returns how long Announce may wait for the notification of the tokens.
+func (n *Notifier) waitLimit(tokens []string) (limit time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.awaited == nil {
+		n.waitUntil, n.awaited = time.Now().Add(firstWait), map[string]bool{}
+	}
+	left := time.Until(n.waitUntil)
+	for _, token := range tokens {
+		if left > 0 && !n.awaited[token] {
+			n.awaited[token], limit = true, left
+		}
+	}
+	return limit
+}
+
+// AnnounceUnlessLocal is like Announce, but does nothing if the caller has signaled the channel
+// local and a watcher in this process receives from it.
+//
+// Other replicas then join in at their next poll. A forwarder with a topic filter does not count as
+// such a watcher.
+func (n *Notifier) AnnounceUnlessLocal(ctx context.Context, queue string, local <-chan struct{}) {
+	if n == nil {
+		return
+	}
+	n.mu.RLock()
+	served := n.local[local] > 0
+	n.mu.RUnlock()
+	if !served {
+		n.Announce(ctx, queue)
+	}
+}
+
+// AnnounceUncommitted is like Announce for a transaction whose commit cannot be observed. It
+// repeats the notification for a short time, in which most transactions commit.
+func (n *Notifier) AnnounceUncommitted(ctx context.Context, queues ...string) {
+	if n == nil || n.unsupported.Load() {
+		return
+	}
+	for _, queue := range queues {
+		n.outgoing.add(context.WithoutCancel(ctx), repeats, n.token(queue))
+	}
+}
+
+// token identifies a queue in a payload. A hash has a fixed size and needs no quoting. A collision
+// causes only a needless claim.
+func (n *Notifier) token(queue string) string {
+	table := n.cfg.InboxTable
+	if queue == Outbox {
+		table = n.cfg.OutboxTable
+	}
+	return hash(table + " " + queue)
+}
+
+func hash(text string) string {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(text)) // never fails
+	return fmt.Sprintf("%016x", h.Sum64())
+}
+
+// send sends one notification. It is not retried, because the receivers also poll.
+func (n *Notifier) send(ctx context.Context, tokens []string) {
+	link := ctxlink.To(ctx)
+	defer link.Cut()
+	ctx, cancel := context.WithTimeout(link, statementTimeout)
+	defer cancel()
+	if err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+strings.Join(tokens, " ")+"'"); refused(err) {
+		n.unsupported.Store(true)
+	}
+}
+
+// refused reports whether err has SQLSTATE class 0A (unsupported feature) or 42 (syntax or access
+// error), which a retry cannot fix.
+func refused(err error) bool {
+	var server interface{ SQLState() string }
+	return errors.As(err, &server) && (strings.HasPrefix(server.SQLState(), "0A") || strings.HasPrefix(server.SQLState(), "42"))
+}

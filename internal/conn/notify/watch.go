@@ -1,0 +1,91 @@
+package notify
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
+
+// closeWait limits how long the last watcher waits for the connection to close. Some drivers cannot
+// interrupt a connection attempt.
+const closeWait = time.Second
+
+// A Watcher receives the notifications for one queue. Its functions must not block.
+type Watcher struct {
+	Queue string
+	// Wake is called when the queue was announced.
+	Wake func()
+	// Poll is called when any queue may have changed, such as after a reconnect.
+	Poll func()
+	// Local, if set, is a channel on which the watcher is woken for every row that its own store
+	// appends; see [Notifier.AnnounceUnlessLocal].
+	Local <-chan struct{}
+	// Standby, if set, exchanges reports with the other watchers of the queue.
+	Standby *Standby
+	Logger  watermill.LoggerAdapter
+}
+
+// listeners holds the listener of each pool that has watchers. Units of work on one pool share it,
+// so that a process needs only one additional connection per pool.
+var listeners = struct {
+	sync.Mutex
+	byPool map[poolKey]*listener
+}{byPool: map[poolKey]*listener{}}
+
+type poolKey struct {
+	pool   any
+	direct bool
+}
+
+// Watch passes notifications to w until stop is called. The first watcher of a pool opens the
+// listening connection in the background, and the last one closes it.
+func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
+	if n == nil {
+		return func() {}
+	}
+	key, token := poolKey{n.cfg.Driver.Pool(), n.cfg.Direct}, n.token(w.Queue)
+	n.countLocal(w.Local, 1)
+
+	listeners.Lock()
+	defer listeners.Unlock()
+	l, shared := listeners.byPool[key]
+	if !shared {
+		l = newListener(n.cfg)
+		listeners.byPool[key] = l
+	}
+	l.add(token, &w)
+	if w.Standby != nil {
+		w.Standby.join(ctx, n, token)
+	}
+	if !shared {
+		l.start(ctx)
+	}
+	return func() {
+		n.countLocal(w.Local, -1)
+		listeners.Lock()
+		last := l.remove(token, &w)
+		if last {
+			delete(listeners.byPool, key)
+		}
+		listeners.Unlock()
+		if last {
+			l.cancel()
+			timeutil.Sleep(context.Background(), closeWait, l.done)
+		}
+	}
+}
+
+func (n *Notifier) countLocal(local <-chan struct{}, delta int) {
+	if local == nil {
+		return
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.local[local] += delta; n.local[local] == 0 {
+		delete(n.local, local)
+	}
+}

@@ -1,0 +1,36 @@
+package txmark
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
+)
+
+// Carried is the context key under which package uow stores its transactions. The value is also
+// non-nil in a context from [Separate], which marks the calls that are meant to run outside them.
+type Carried struct{}
+
+type separate struct{}
+
+// Required is set once the process has an ambient database or a guard, which refuse unmarked calls.
+var Required atomic.Bool
+
+// Separate returns a context that carries no transaction, and is marked. A request for a handler
+// transaction needs no mark, and Do would not recognize it inside another context.
+func Separate(ctx context.Context) context.Context {
+	_, request := ctx.(*connpool.Request)
+	if value := ctx.Value(Carried{}); value == (separate{}) || request && value == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, Carried{}, separate{})
+}
+
+// Remove returns a context that has neither a transaction nor the mark. Use it for a context that the
+// application receives.
+func Remove(ctx context.Context) context.Context {
+	if ctx.Value(Carried{}) == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, Carried{}, nil)
+}

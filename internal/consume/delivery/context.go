@@ -1,0 +1,194 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// parentCache holds the properties of the parent context that every stage and statement reads. Each read would
+// otherwise pass through all contexts of the subscriber. The zero value caches nothing.
+type parentCache struct {
+	handlerName any
+	done        <-chan struct{} // the deadline is valid only if done is set
+	deadline    time.Time
+	hasDeadline bool
+}
+
+func cacheOf(ctx context.Context) parentCache {
+	c := parentCache{handlerName: ctx.Value(handlerNameKey), done: ctx.Done()}
+	c.deadline, c.hasDeadline = ctx.Deadline()
+	return c
+}
+
+// Deadline implements context.Context.
+func (d *Delivery) Deadline() (time.Time, bool) {
+	if d.parent.done == nil {
+		return d.Context.Deadline()
+	}
+	return d.parent.deadline, d.parent.hasDeadline
+}
+
+// Done implements context.Context.
+func (d *Delivery) Done() <-chan struct{} {
+	if d.parent.done == nil {
+		return d.Context.Done()
+	}
+	return d.parent.done
+}
+
+type deliveryKey struct{}
+
+// Value implements context.Context.
+func (d *Delivery) Value(key any) any {
+	if key == (deliveryKey{}) {
+		return d
+	}
+	if d.parent.handlerName != nil && key == handlerNameKey {
+		return d.parent.handlerName
+	}
+	value := d.Context.Value(key)
+	if value != nil && d.decorating.Load() && !IsRouterKey(key) && d.Subscription.Value(key) == nil {
+		d.transportRead.Store(true)
+	}
+	return value
+}
+
+type markKey struct{}
+
+// Mark saves ctx, the context with which a subscriber delivered a message, as a value in the
+// returned context. [From] retrieves it from any derived context.
+func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, markKey{}, ctx) }
+
+// From returns the context with which the subscriber delivered the message, as saved by [Mark], or
+// context.Background if none was saved.
+func From(ctx context.Context) context.Context {
+	if delivered, ok := ctx.Value(markKey{}).(context.Context); ok {
+		return delivered
+	}
+	return context.Background()
+}
+
+// WithValuesOf returns a context that takes its cancellation and deadline from the first argument,
+// and its values from the second.
+func WithValuesOf(ctx, values context.Context) context.Context { return combined{ctx, values} }
+
+type combined struct {
+	context.Context
+	values context.Context
+}
+
+func (c combined) Value(key any) any { return c.values.Value(key) }
+
+// AfterFunc lets package context derive contexts from c without starting a goroutine for each.
+func (c combined) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.Context, f) }
+
+// KeyOf returns the unexported context key that lookup reads.
+func KeyOf(lookup func(context.Context)) any {
+	spy := &keySpy{Context: context.Background()}
+	lookup(spy)
+	return spy.key
+}
+
+type keySpy struct {
+	context.Context
+	key any
+}
+
+func (s *keySpy) Value(key any) any {
+	s.key = key
+	return nil
+}
+
+// WithoutTransport returns ctx without the per-message values that the broker's subscriber set. The
+// result simulates the context of a retry from the inbox, which lacks those values. Values from the
+// subscription's context and from Watermill's router remain.
+func (d *Delivery) WithoutTransport(ctx context.Context) context.Context { return masked{ctx, d} }
+
+// TransportMetadata returns the metadata entries that Watermill's subscriber decorators added,
+// encoded for storage, if a decorator read a context value set by the broker's subscriber. A retry
+// from the inbox lacks that value, so the decorators could not add the entries again. If no
+// decorator read such a value, it returns "".
+func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
+	if !d.transportRead.Load() {
+		return ""
+	}
+	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
+}
+
+type masked struct {
+	context.Context
+	delivery *Delivery
+}
+
+// routerKeys are the context keys of Watermill's router. They are unexported, so they are recorded when
+// Watermill's accessors read them. Any other key counts as the subscriber's, which is the safe assumption.
+var routerKeys = keysReadBy(message.HandlerNameFromCtx, message.PublisherNameFromCtx, message.SubscriberNameFromCtx,
+	message.SubscribeTopicFromCtx, message.PublishTopicFromCtx)
+
+var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
+
+// IsRouterKey reports whether key is a context key of Watermill's router.
+func IsRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
+
+// RouterValues are the values that Watermill's router adds to the context of each message of a handler.
+type RouterValues struct{ keys, values []any }
+
+// RouterValuesOf returns the values of Watermill's router in ctx.
+func RouterValuesOf(ctx context.Context) *RouterValues {
+	v := &RouterValues{}
+	for _, key := range routerKeys {
+		if value := ctx.Value(key); value != nil {
+			v.keys, v.values = append(v.keys, key), append(v.values, value)
+		}
+	}
+	return v
+}
+
+// AddTo returns ctx with the values. It allocates one context for all values.
+func (v *RouterValues) AddTo(ctx context.Context) context.Context { return &routed{ctx, v} }
+
+type routed struct {
+	context.Context
+	*RouterValues
+}
+
+func (r *routed) Value(key any) any {
+	if i := slices.Index(r.keys, key); i >= 0 {
+		return r.values[i]
+	}
+	return r.Context.Value(key)
+}
+
+func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
+	for _, read := range accessors {
+		keys = append(keys, KeyOf(func(ctx context.Context) { read(ctx) }))
+	}
+	return keys
+}
+
+func (m masked) Value(key any) any {
+	switch {
+	case m.delivery.Context.Value(key) == nil, IsRouterKey(key):
+		return m.Context.Value(key)
+	case m.delivery.Subscription != nil:
+		return m.delivery.Subscription.Value(key)
+	}
+	return nil
+}
+
+// OnlyRouterValues returns ctx without any value but those of Watermill's router, such as the topic.
+func OnlyRouterValues(ctx context.Context) context.Context { return routerValues{ctx} }
+
+type routerValues struct{ context.Context }
+
+func (r routerValues) Value(key any) any {
+	if IsRouterKey(key) {
+		return r.Context.Value(key)
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// ErrDuplicate is returned by the inbox store's Bury method if the message cannot be marked as
+// dead, because it is already processed or was stored by Accept. It wraps inbox.ErrInFlight, so
+// callers that check only for that documented error still match it.
+var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or was stored with Accept", inbox.ErrInFlight)
+
+// Details are extra arguments for the inbox store's methods Fail, Postpone, Behind and Bury.
+type Details struct {
+	rowformat.Origin
+	UUID, OrderingKey string
+	// TopicKey, if set, makes Behind keep the order of messages that were stored with other ordering
+	// settings. If TopicKey is in use besides the application's keys, all these messages get TopicKey.
+	TopicKey string
+	// RecordKeys is set instead of TopicKey for a record of a partitioned topic.
+	RecordKeys RecordKeys
+	// Grace is a period that starts at the message's first failure. If the failure being recorded
+	// falls within it, the message's attempt count is not incremented.
+	Grace time.Duration
+	// Earliest, if set, returns the minimum total backoff of a message that has failed the given
+	// number of times. If less time has passed since the message's first failure, the broker has
+	// redelivered it early, so a new failure does not increment the attempt count.
+	Earliest func(attempts int) time.Duration
+	Queueing Queueing
+	// Tenant is the message's tenant, which the argument of Fail lacks.
+	Tenant string
+	// Provisional is set if Fail counts a delivery before its handler runs, so there is no error yet.
+	Provisional bool
+	// IDs decides whether a message with a provisional identity may replace a row with its ID.
+	IDs IDs
+	// KeepPayloads forbids replacing a row that has the same ID but another payload.
+	KeepPayloads bool
+	// MovedFrom, if set, is the ID of a retrying or dead row that Bury deletes. If that row is gone, it
+	// may have been erased, so Bury changes nothing and returns [inbox.ErrInFlight].
+	MovedFrom string
+	// MessageID, if set, is the ID under which Bury deduplicates the dead hook. It can differ from
+	// the ID of the row. A hook that has committed under FormerID does not run again either.
+	// Both apply only if Bury receives a message with RowID.
+	MessageID, FormerID, RowID string
+	// KeysStable is set if messages with an idempotency key have passed the application's middlewares,
+	// which have changed no tenant or idempotency key.
+	KeysStable bool
+	// Uncounted makes Postpone leave the failure count and the history unchanged.
+	Uncounted bool
+	// Hook is the dead hook that Bury runs. NoHook is set if it runs none; see [Details.DeadHook].
+	Hook   DeadHook
+	NoHook bool
+	// LimitHook, if set, returns the context with which Bury begins a transaction that runs a dead
+	// hook, so that the transaction counts toward the pool's limit.
+	LimitHook func(context.Context) context.Context
+}
+
+// Postponed returns the argument of the store's Postpone and Behind methods.
+func (d *Delivery) Postponed(key inbox.Key, topic string, details Details) inbox.Postponed {
+	return inbox.Postponed{
+		Key: key, UUID: details.UUID, Topic: topic, Payload: d.Original.Payload, Metadata: d.Original.Metadata, OrderingKey: details.OrderingKey,
+	}
+}
+
+// IDs describes what a consumer's middlewares have done to message IDs in this process.
+type IDs int
+
+const (
+	// IDsStable means that no ID was changed.
+	IDsStable IDs = iota
+	// IDsUnknown means that no message has reached the inbox stage yet.
+	IDsUnknown
+	// IDsChanged means that an ID was changed, so different messages can arrive with the same ID.
+	IDsChanged
+)
+
+// FindOptions are extra arguments for the inbox store's Find method.
+type FindOptions struct {
+	// FailureCountOnly makes Find read only the failure count of one consumer's message. Find then
+	// uses the transaction of its context, if there is one.
+	FailureCountOnly bool
+}
+
+// BeginOptions are extra arguments for the inbox store's TryBeginBatch method. TryBegin and
+// TryBeginShared accept them too, because a wrapper may implement a batch with those methods.
+type BeginOptions struct {
+	// Claims holds, by message ID, the lease of each message that is delivered from the inbox table.
+	Claims map[string]inbox.Claim
+}
+
+// StoreOptions are the extra arguments of one call to the inbox store. They travel in the context,
+// because the call must pass through the application's wrappers, whose signatures cannot change.
+// The store's exported method reads them and passes them on as arguments.
+type StoreOptions interface {
+	Details | FindOptions | BeginOptions
+}
+
+type storeOptionsKey struct{}
+
+// WithStoreOptions returns the context for one call to the store. It replaces any options of ctx.
+func WithStoreOptions[T StoreOptions](ctx context.Context, opts T) context.Context {
+	return context.WithValue(ctx, storeOptionsKey{}, opts)
+}
+
+// WithoutStoreOptions hides the options of ctx from application code that a store method runs.
+func WithoutStoreOptions(ctx context.Context) context.Context {
+	return context.WithValue(ctx, storeOptionsKey{}, nil)
+}
+
+// StoreOptionsIn returns the options of ctx. It returns false if there are none of type T, as when
+// the application calls the store directly.
+func StoreOptionsIn[T StoreOptions](ctx context.Context) (T, bool) {
+	opts, ok := ctx.Value(storeOptionsKey{}).(T)
+	return opts, ok
+}

@@ -1,0 +1,86 @@
+package delivery
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// Stored describes the row from which the inbox delivers a message.
+type Stored struct {
+	rowformat.Origin
+	Key         inbox.Key
+	OrderingKey string
+	// Claim is the store's lease on the row.
+	Claim inbox.Claim
+	// Retry is set if the row is in the retry queue, or the inbox has delivered it before.
+	Retry bool
+	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
+	TimedOut func() bool
+	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
+	// Its first call can query the database.
+	OnlyWaited func() (bool, error)
+	// Failed is set if the message has spent an attempt since it was stored or replayed.
+	Failed bool
+	// ExpiredLeases is how often the message's lease has expired during a delivery. It can be 0 for a count below
+	// [MinExpiredLeases].
+	ExpiredLeases int
+	// Dropped is set if the message must be deleted without being processed: it has only waited and a middleware has
+	// swallowed its error, or it is the copy of another row.
+	Dropped atomic.Bool
+	// Start, if set, must be called before the handler runs. Until then, the message can be canceled.
+	// After an error, the delivery must be nacked.
+	Start func() error
+	// Waited is how long the delivery has waited for the handler's in-flight limit, as a time.Duration.
+	Waited atomic.Int64
+	// Deadline is when HandleTimeout cancels the delivery, or zero if it does not apply.
+	Deadline time.Time
+	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.
+	Unreadable error
+	// Decoded is the payload of a message that the row holds undecoded, once the marshaler has decoded it.
+	Decoded []byte
+}
+
+// StoredOf returns the row from which the inbox delivers msg, or nil.
+func StoredOf(msg *message.Message) *Stored {
+	if d := In(msg.Context()); d != nil && d.Stored != nil && d.belongsTo(msg) {
+		return d.Stored
+	}
+	return nil
+}
+
+// IsRetry reports whether the inbox is redelivering a message that was delivered before. d may be
+// nil.
+func (d *Delivery) IsRetry() bool { return d != nil && d.Stored != nil && d.Stored.Retry }
+
+// Consumer returns the consumer name in the row of msg if the inbox delivers msg, regardless of
+// which handler receives it. Otherwise it returns fallback.
+func Consumer(msg *message.Message, fallback string) string {
+	if stored := StoredOf(msg); stored != nil {
+		return stored.Key.Consumer
+	}
+	return fallback
+}
+
+// Starter is implemented by the [inbox.Claim] of an inbox subscriber.
+type Starter interface {
+	// Start is called before each run of a handler that has no transaction. If the outcome is
+	// [inbox.Fresh], the lease is current, and it is too late to cancel the message. The outcome is
+	// [inbox.Duplicate] if the message is canceled, erased or processed.
+	Start(ctx context.Context) (inbox.Outcome, error)
+}
+
+// MinExpiredLeases is the lowest number of expired leases that makes a message dead. A crash also ends
+// the leases of healthy messages, which need several rounds to stop running together with its cause.
+const MinExpiredLeases = 5
+
+// ExpiredLeasesError returns the last error of a stored message after n expired leases.
+func ExpiredLeasesError(n int) error {
+	return fmt.Errorf("the lease expired before the delivery finished; the process may have crashed (expired leases: %d)", n)
+}

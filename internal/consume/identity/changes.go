@@ -1,0 +1,40 @@
+package identity
+
+import (
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// Changes records what the middlewares of a consumer have done to identities in this process.
+// It decides only about messages that have not passed those middlewares.
+type Changes struct {
+	ID, SameID atomic.Bool // a delivery's ID was changed, and a delivery's ID was not
+	Key        atomic.Bool // a delivery's tenant or idempotency key was changed
+	SameKey    atomic.Bool // a delivery had an idempotency key, and neither it nor its tenant was changed
+}
+
+// Observe compares the identity with which d entered and the identity that reached the inbox stage.
+// It returns true the first time that a middleware has changed a message ID.
+func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
+	key, ok := d.Confirmed()
+	if !ok || d.Stored != nil {
+		return false
+	}
+	entry := d.Entry().Key
+	if key.Tenant != entry.Tenant || key.IdempotencyKey != entry.IdempotencyKey {
+		c.Key.Store(true)
+	} else if key.IdempotencyKey != "" && !c.SameKey.Load() {
+		c.SameKey.Store(true)
+	}
+	if key.MessageID != entry.MessageID {
+		return !c.ID.Swap(true)
+	}
+	if !c.SameID.Load() {
+		c.SameID.Store(true)
+	}
+	return false
+}
+
+// AllIDs reports whether the ID was changed in every observed delivery, and in at least one.
+func (c *Changes) AllIDs() bool { return c.ID.Load() && !c.SameID.Load() }

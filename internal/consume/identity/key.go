@@ -1,0 +1,141 @@
+package identity
+
+import (
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// Functions are the application's key functions; see middleware.InboxConfig. IdempotencyKey may be nil.
+type Functions struct {
+	Consumer, MessageID func(*message.Message) string
+	IdempotencyKey      func(*message.Message) (tenant, key string)
+	// OnlyUUID is set if the application has neither a MessageID nor an IdempotencyKey function.
+	OnlyUUID bool
+	// Logger carries the policy for [LogIDAmbiguous]. It may be nil.
+	Logger watermill.LoggerAdapter
+}
+
+// DefaultMessageID is the MessageID function if the application sets none.
+func DefaultMessageID(msg *message.Message) string { return msg.UUID }
+
+func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
+	if f.IdempotencyKey == nil {
+		return "", ""
+	}
+	return f.IdempotencyKey(msg)
+}
+
+// Key returns the deduplication key of msg. It runs after the application's middlewares. It also
+// records the key in the delivery, so that the message can be stored under it.
+func (f Functions) Key(msg *message.Message) (key inbox.Key) {
+	d := delivery.Of(msg)
+	if d == nil || d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg) {
+		return f.compute(msg)
+	}
+	if d.Stored == nil {
+		key = f.compute(msg)
+	} else {
+		key = f.storedKey(d, msg)
+	}
+	d.Confirm(key)
+	return key
+}
+
+// storedKey returns the key of a message that the inbox delivers.
+func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.Key {
+	entry := d.Entry()
+	if !entry.Set {
+		entry.UUID = d.Original.UUID
+	}
+	switch {
+	case entry.Set && !HasFixedKey(d.Stored):
+		if given, ok := inbox.KeyFrom(msg.Context(), d.Stored.Key.Consumer, msg.UUID); ok && msg.UUID != entry.UUID && msg.UUID != d.Original.UUID {
+			return derivedKey(d.Stored, given)
+		}
+		current, complete := f.estimate(d.Stored.Key.Consumer, msg)
+		first := d.IsFirst(current.MessageID)
+		if !complete && (lacksKey(d.Stored) || !first) {
+			// IdempotencyKey panicked inside estimate, and the message's row has no key to use
+			// instead. Call it again without recovering, so that the panic fails this delivery.
+			current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
+		}
+		return retryKey(d.Stored, entry.Key, current, complete, first)
+	case msg.UUID != entry.UUID && !rowformat.IsReused(d.Stored.Key.MessageID): // a middleware derived a new message from the delivered message
+		return derivedKey(d.Stored, f.compute(msg))
+	case d.Stored.FromAccepted:
+		return inbox.Key{Consumer: d.Stored.Key.Consumer, MessageID: d.Stored.DeliveredID}
+	}
+	return d.Stored.Key
+}
+
+// ChangedID reports whether the application's middlewares have changed the ID of a message from a
+// broker, including its retries from the inbox. Like Key, it records the key in the delivery.
+func (f Functions) ChangedID(msg *message.Message) bool {
+	d := delivery.Of(msg)
+	if d == nil || !d.Entry().Set || d.Stored != nil && HasFixedKey(d.Stored) {
+		return false
+	}
+	key := f.Key(msg)
+	if d.Stored != nil { // Key prefers the ID of the row
+		key, _ = f.estimate(key.Consumer, msg)
+	}
+	return key.MessageID != d.Entry().Key.MessageID
+}
+
+// compute applies the application's key functions to msg, unless its context has a key from
+// inbox.WithKey.
+func (f Functions) compute(msg *message.Message) inbox.Key {
+	key := inbox.Key{Consumer: f.Consumer(msg)}
+	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
+		return given
+	}
+	if key.MessageID = msg.UUID; !f.OnlyUUID {
+		key.MessageID = f.messageID(msg)
+		key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
+	}
+	return key
+}
+
+// estimate applies the application's key functions to a message that may lack the context values
+// or the decoding that they expect. If a function panics, its part of the key stays empty. complete
+// reports whether IdempotencyKey returned without a panic.
+func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Key, complete bool) {
+	key.Consumer = consumer
+	func() {
+		defer func() { _ = recover() }()
+		key.MessageID = f.messageID(msg)
+	}()
+	defer func() { _ = recover() }()
+	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
+	return key, true
+}
+
+// HasFixedKey reports whether a message from the inbox table is deduplicated under the key in its
+// row, without recomputing that key. This is true, for example, of messages stored by Accept.
+func HasFixedKey(s *delivery.Stored) bool {
+	return s.FromAccepted || !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
+}
+
+// lacksKey reports whether the idempotency key in row s is empty and not confirmed by a delivery.
+func lacksKey(s *delivery.Stored) bool { return !s.KeyConfirmed && s.Key.IdempotencyKey == "" }
+
+// derivedKey returns the key for a new message that a middleware created from the message in row s.
+// This is normally key. If s was stored by Accept and key has the same message ID or idempotency
+// key, it returns s.Key instead, which includes the lease on s. Without that lease, the new message
+// would be skipped as a duplicate of s.
+func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
+	if s.Key.Claim == nil {
+		return key
+	}
+	if key.MessageID == s.Key.MessageID || key.IdempotencyKey != "" && key.IdempotencyKey == s.Key.IdempotencyKey && key.Tenant == s.Key.Tenant {
+		return s.Key
+	}
+	return key
+}
+
+// ValidID reports whether the inbox can store a message ID.
+func ValidID(id string) bool { return id != "" && inbox.TextFault(id, inbox.MaxID) == "" }

@@ -1,0 +1,91 @@
+package identity
+
+import (
+	"cmp"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// This file determines the deduplication key of a message that came from a broker, was stored in
+// the inbox, and is now retried from there.
+//
+// Such a retry lacks the context values that the broker's subscriber had set. A key function that
+// reads them could return the same key for different messages, which would then be dropped as
+// duplicates. A retry therefore prefers the key in the message's row. It recomputes the key if, for
+// example, the stored key is missing, was computed before the application's middlewares ran, or is
+// known not to depend on those context values.
+
+// keyPart holds the candidate values for one part of a deduplication key (the message ID, tenant or
+// idempotency key), when a message that came from a broker is retried from the inbox.
+type keyPart struct {
+	stored        string
+	entry         string // computed on this delivery, before the application's middlewares
+	current       string // computed on this delivery, after them
+	fromTransport bool
+}
+
+// refine returns this part of the key for a retry if the stored value might not be the right one
+// for deduplication. The result is the stored value, the value recomputed on this delivery, or a
+// combination of both. estimate is true if the stored value was computed before the application's
+// middlewares ran.
+func (p keyPart) refine(estimate bool) string {
+	switch {
+	case p.current == p.entry && (estimate || p.fromTransport):
+		return p.stored
+	case p.fromTransport && p.entry != p.stored:
+		// Only the stored value reflects the context values of the broker's subscriber, and only
+		// the recomputed value reflects the changes made by the application's middlewares. Combine
+		// them, so that messages that differ in either get different keys.
+		return qualify(p.stored, p.current)
+	}
+	return p.current
+}
+
+// resolve returns the tenant or idempotency key to use for a retry from the inbox. confirmed is
+// true if an earlier delivery used the stored value to deduplicate this message.
+func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
+	edited := s.Edited && !s.KeyConfirmed
+	switch {
+	case !p.fromTransport && (edited || p.stored == ""):
+		return p.current
+	case s.RecomputeKey && (confirmed || p.current == p.entry):
+		// Use the recomputed value, or the stored one if it is empty. A new message to which a
+		// middleware gave another key does not get here, as it must not inherit the stored key.
+		return cmp.Or(p.current, p.stored)
+	case confirmed || edited:
+		return p.stored
+	}
+	return p.refine(!s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID)
+}
+
+// retryKey returns the deduplication key for a message that came from a broker and is now retried
+// from the inbox. entry and current are the results of the key functions before and after the
+// application's middlewares. complete is false if the IdempotencyKey function panicked. If a
+// middleware splits the message into several, first is true only for the first of them.
+func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool) inbox.Key {
+	key := s.Key
+	// s.TransportID marks an ID that depends on context values that a retry lacks. Under Chain, the
+	// flag can be a false alarm, because a subscriber decorator may add those values again. Ignore
+	// the flag if this retry has reproduced the stored ID.
+	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID) && (s.DeliveredID == "" || s.DeliveredID != entry.MessageID)
+	if s.InnerID == "" {
+		key.MessageID = OfRow(key.MessageID, s.Origin)
+	}
+	switch {
+	case transportID && s.InnerID != "" && first:
+		key.MessageID = s.InnerID
+	case ValidID(current.MessageID):
+		key.MessageID = keyPart{key.MessageID, entry.MessageID, current.MessageID, transportID}.refine(!s.GeneratedID)
+	}
+	if key.MessageID != s.Key.MessageID {
+		key.Claim = nil
+	}
+	if !complete || key.Claim != nil {
+		return key
+	}
+	confirmed := key.MessageID == s.InnerID || s.KeyConfirmed && key.MessageID == s.Key.MessageID
+	key.Tenant = cmp.Or(keyPart{key.Tenant, entry.Tenant, current.Tenant, s.TransportTenant}.resolve(s, confirmed), key.Tenant)
+	key.IdempotencyKey = keyPart{key.IdempotencyKey, entry.IdempotencyKey, current.IdempotencyKey, s.TransportKey}.resolve(s, confirmed)
+	return key
+}

@@ -1,0 +1,178 @@
+package identity
+
+import (
+	"cmp"
+	"errors"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// Resolver identifies the deliveries that pass one middleware.Attempts.
+type Resolver struct {
+	Functions
+	// Final is set if the handler has no middlewares, so that a message keeps the identity with which it enters.
+	Final bool
+
+	changes sync.Map // *Changes by consumer
+}
+
+// Record describes a delivery in the form in which the store receives it.
+type Record struct {
+	Delivery *delivery.Delivery
+	// Entered is the message before the application's middlewares.
+	Entered delivery.Snapshot
+	// Key has the ID of the message's row, unless [Record.Distinct] must still add a digest.
+	Key     inbox.Key
+	Topic   string
+	Details delivery.Details
+	// Distinction is set if different messages can have the ID of Key. It is an ID that a middleware
+	// has derived from the message, or a digest of the message's content.
+	Distinction string
+	// Changes are those of the message's consumer.
+	Changes *Changes
+
+	resolver *Resolver
+}
+
+// Enter returns the record of a delivery before the application's middlewares run.
+func (v *Resolver) Enter(msg *message.Message) Record {
+	d, consumer := delivery.Ensure(msg), v.Consumer(msg)
+	if d.Stored != nil && d.Stored.Key.Consumer != consumer {
+		// The inbox stored this message for a different consumer. Its row does not apply to this
+		// consumer, so treat the message as if a broker had delivered it.
+		d = delivery.New(msg, d.Pipeline)
+	}
+	changes, known := v.changes.Load(consumer) // unlike LoadOrStore, this does not allocate
+	if !known {
+		changes, _ = v.changes.LoadOrStore(consumer, new(Changes))
+	}
+	r := Record{resolver: v, Delivery: d, Changes: changes.(*Changes), Topic: message.SubscribeTopicFromCtx(msg.Context())}
+	r.Details.UUID, r.Details.Broker, r.Details.Undecorated = d.Original.UUID, true, d.Undecorated
+	entry := inbox.Key{Consumer: consumer}
+	switch stored := d.Stored; {
+	case stored == nil:
+		complete := true
+		if given, ok := inbox.KeyFrom(d, consumer, msg.UUID); ok {
+			entry = given
+		} else if v.OnlyUUID {
+			entry.MessageID = msg.UUID
+		} else {
+			entry, complete = v.estimate(consumer, msg)
+		}
+		r.Key, r.Details.KeyConfirmed = entry, v.Final && complete && delivery.UnreadableIn(d) == nil
+	case HasFixedKey(stored):
+		r.Key, r.Details.Origin = stored.Key, stored.Origin
+	default:
+		stored.RestoreAdded(msg, d.Original.Metadata)
+		var complete bool
+		entry, complete = v.estimate(consumer, msg)
+		r.Key, r.Details.Origin = stored.Key, stored.Origin
+		// A key computed here, before the application's middlewares, is only an estimate. Do not
+		// let it replace a stored key that an earlier delivery computed after them.
+		if !stored.KeyConfirmed && stored.InnerID == "" {
+			estimate := retryKey(stored, entry, entry, complete, true)
+			r.Key.Tenant, r.Key.IdempotencyKey = estimate.Tenant, estimate.IdempotencyKey
+		}
+	}
+	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
+	if r.Entered = delivery.Capture(msg); r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
+		return r
+	}
+	return r.storable()
+}
+
+// WithKey applies a key of the inbox stage. The row keeps its ID.
+func (r Record) WithKey(key inbox.Key) Record {
+	id, details := key.MessageID, &r.Details
+	r.Key.Tenant, r.Key.IdempotencyKey, r.Distinction = key.Tenant, key.IdempotencyKey, ""
+	details.KeyConfirmed, details.KeyFromMessage, details.InnerID = true, false, ""
+	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {
+		details.InnerID = id
+	}
+	return r.storable()
+}
+
+// storable clears the tenant and idempotency key if the database cannot store either of them, for
+// example because it is too long. The next delivery computes them again.
+func (r Record) storable() Record {
+	if inbox.TextFault(r.Key.Tenant, inbox.MaxID) != "" || inbox.TextFault(r.Key.IdempotencyKey, inbox.MaxID) != "" {
+		r.Key.Tenant, r.Key.IdempotencyKey, r.Details.KeyConfirmed = "", "", false
+	}
+	return r
+}
+
+// WithGeneratedID replaces a missing or invalid ID. Deliveries with the same invalid ID get the
+// same replacement.
+func (r Record) WithGeneratedID() Record {
+	suffix := watermill.NewULID()
+	if r.Key.MessageID != "" {
+		suffix = digest(r.Key.MessageID)
+	}
+	r.Key.MessageID = "invalid-" + suffix
+	r.Details.UUID, r.Details.GeneratedID, r.Details.KeyConfirmed = cmp.Or(r.Details.UUID, r.Key.MessageID), true, false
+	return r
+}
+
+// Distinct returns r with the ID of the message's row. An ambiguous ID gets a digest.
+func (r Record) Distinct() Record {
+	if r.Distinction != "" && r.Delivery.Stored == nil && !r.Details.GeneratedID {
+		return r.Qualified(r.Distinction)
+	}
+	return r
+}
+
+// Apart returns the record with which to store the message after the store has returned
+// taken, a [delivery.ErrIDTaken], for r.
+func (r Record) Apart(taken error) Record {
+	r.Details.SecondPayload = errors.Is(taken, delivery.ErrSecondPayload)
+	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
+		return distinct
+	}
+	if !r.Details.KeyConfirmed {
+		return r.Qualified(r.ContentDigest())
+	}
+	r.Details.InnerID = r.Key.MessageID
+	return r.Qualified(string(r.Delivery.Original.Payload))
+}
+
+// Qualified returns r with an ID of the form "ID#DIGEST", whose digest is that of detail.
+func (r Record) Qualified(detail string) Record {
+	r.Details.DeliveredID, r.Details.GeneratedID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID), true
+	r.Key.MessageID, r.Details.IDs = qualify(r.Key.MessageID, detail), delivery.IDsStable // no other message has this ID
+	return r
+}
+
+// Message returns the key of the message in the row of r, as far as it is known. It has no
+// idempotency key unless that key is confirmed.
+func (r Record) Message() inbox.Key {
+	r = r.Distinct()
+	key, details := r.Key, r.Details
+	if details.Parts == "" && (details.KeyConfirmed || details.InnerID == "" && !r.Changes.AllIDs()) {
+		key.MessageID = OfRow(key.MessageID, details.Origin)
+	}
+	if !details.KeyConfirmed && key.Claim == nil {
+		key.Tenant, key.IdempotencyKey = "", ""
+	}
+	return key
+}
+
+// ForDeadHook returns r with the details by which the store deduplicates the dead hook. id is the ID of the
+// message in the row.
+func (r Record) ForDeadHook(id string) Record {
+	r = r.Distinct()
+	row, details := r.Key.MessageID, &r.Details
+	details.RowID, details.MessageID = row, id
+	details.KeysStable = r.resolver.Final || r.Changes.SameKey.Load() && !r.Changes.Key.Load()
+	switch {
+	case id != row:
+		details.FormerID = row
+	case details.InnerID == row: // row format 2 stores every changed ID with a digest
+		details.FormerID = qualify(r.Delivery.Entry().Key.MessageID, row)
+	}
+	return r
+}

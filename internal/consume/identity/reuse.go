@@ -1,0 +1,204 @@
+package identity
+
+import (
+	"bytes"
+	"hash/maphash"
+	"slices"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// recentIDs is the number of slots in [Payloads], at 24 bytes each.
+const recentIDs = 4096
+
+var seed = maphash.MakeSeed()
+
+// Payloads detects an ID that arrives with different payloads. It keeps hashes of recent deliveries,
+// and an ID replaces any other ID that hashes to its slot. The zero value is ready to use.
+type Payloads struct {
+	mu    sync.Mutex
+	left  sync.Cond // a delivery has left
+	slots []slot
+
+	arrivals uint64
+	waiters  []*waiter
+}
+
+// A waiter counts the deliveries of an ID that were running when [Payloads.Resolve] was called.
+type waiter struct {
+	id, lastArrival uint64
+	running         int32
+}
+
+type slot struct {
+	id      uint64
+	content uint64 // of the handled delivery, or else of the first
+	running int32  // the deliveries between Arrive and Leave
+	mixed   bool   // the ID has arrived with different contents
+	handled bool
+}
+
+// A Sighting identifies a delivery in [Payloads]. The zero value is ignored.
+type Sighting struct {
+	id, content, arrival uint64
+	// Contested is set if the ID has arrived with several payloads, and this process has handled none.
+	Contested bool
+}
+
+// Arrive records a delivery before its handler runs, because a concurrent duplicate can finish before
+// the handled delivery does. The caller must call Leave.
+func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
+	key, payload := d.Entry().Key, d.Original.Payload
+	if key.MessageID == "" || d.Stored != nil && d.Stored.Edited || delivery.UnreadableIn(d) != nil {
+		return Sighting{}
+	}
+	if d.Stored != nil && d.Stored.Decoded != nil {
+		payload = d.Stored.Decoded
+	}
+	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) { // a retry cannot compute them
+		key.Tenant, key.IdempotencyKey = d.Stored.Key.Tenant, d.Stored.Key.IdempotencyKey
+	}
+	s := Sighting{id: maphash.Comparable(seed, [2]string{key.Consumer, key.MessageID})}
+	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
+		s.content = maphash.Comparable(seed, [2]string{key.Tenant, key.IdempotencyKey})
+	} else {
+		s.content = maphash.Bytes(seed, payload)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.slots == nil {
+		p.slots, p.left.L = make([]slot, recentIDs), &p.mu
+	}
+	at := &p.slots[s.id%recentIDs]
+	if at.id != s.id {
+		*at = slot{id: s.id, content: s.content}
+	}
+	at.running++
+	p.arrivals++
+	s.arrival = p.arrivals
+	at.mixed = at.mixed || d.Stored != nil && d.Stored.SecondPayload || at.content != s.content
+	s.Contested = at.mixed && !at.handled
+	return s
+}
+
+// Leave records the outcome of a delivery. It reports whether the ID has arrived with different payloads.
+func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
+	if s == (Sighting{}) {
+		return false
+	}
+	outcome, _ := d.Outcome()
+	handled := outcome == delivery.Handled && keptKey(d)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
+		if at.running = max(at.running-1, 0); handled {
+			at.content, at.handled = s.content, true
+		}
+		mixed = at.mixed
+	}
+	for _, w := range p.waiters {
+		if w.id == s.id && s.arrival <= w.lastArrival {
+			w.running--
+		}
+	}
+	p.left.Broadcast()
+	return mixed
+}
+
+// Differs reports whether a delivery may have another payload than the handled delivery with its ID.
+func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
+	if s == (Sighting{}) || !keptKey(d) {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at := &p.slots[s.id%recentIDs]
+	return at.id == s.id && at.mixed && (!at.handled || at.content != s.content)
+}
+
+// Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent
+// deliveries of the ID, because one of them may have committed. If this process has handled no such
+// delivery, certain is false, and any payload may be the handled payload.
+func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
+	if s == (Sighting{}) {
+		return true, false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at := &p.slots[s.id%recentIDs]
+	// Later deliveries find this delivery's row. If a middleware replaces their ID, they may never stop arriving.
+	w := &waiter{s.id, p.arrivals, at.running}
+	p.waiters = append(p.waiters, w)
+	for at.id == s.id && !at.handled && w.running > 0 {
+		p.left.Wait()
+	}
+	p.waiters = slices.DeleteFunc(p.waiters, func(other *waiter) bool { return other == w })
+	return at.content != s.content, at.id == s.id && at.handled
+}
+
+// HandledAsDelivered reports whether d was handled under the key with which it arrived.
+func HandledAsDelivered(d *delivery.Delivery) bool {
+	outcome, _ := d.Outcome()
+	return outcome == delivery.Handled && keptKey(d)
+}
+
+// Supersedes reports whether the success of d hides a failed message with another payload.
+func Supersedes(d *delivery.Delivery, failed Copy) bool { return keptKey(d) && !sameMessage(d, failed) }
+
+// sameMessage reports whether a failed message with the ID of d is a duplicate of d.
+func sameMessage(d *delivery.Delivery, failed Copy) bool {
+	if key, _ := d.Confirmed(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
+		return sameKey(key, failed.Key)
+	}
+	if d.Stored != nil && (d.Stored.Edited || failed.Edited) { // the original payloads are unknown
+		return !d.Stored.SecondPayload
+	}
+	return bytes.Equal(d.Original.Payload, failed.Message.Payload)
+}
+
+// sameKey reports whether a and failed have the same idempotency key. A message that failed in a middleware
+// can lack its tenant.
+func sameKey(a, failed inbox.Key) bool {
+	return a.IdempotencyKey != "" && a.IdempotencyKey == failed.IdempotencyKey && (failed.Tenant == "" || failed.Tenant == a.Tenant)
+}
+
+// ChangedID reports whether d has reached the inbox stage with another ID, or in parts.
+func ChangedID(d *delivery.Delivery) bool {
+	key, confirmed := d.Confirmed()
+	return confirmed && (key.MessageID != d.Entry().Key.MessageID || d.Parts() != nil)
+}
+
+// keptKey reports whether the inbox stage used the key with which the delivery arrived.
+func keptKey(d *delivery.Delivery) bool {
+	key, _ := d.Confirmed()
+	entry := d.Entry().Key
+	return key.MessageID == entry.MessageID && key.IdempotencyKey == entry.IdempotencyKey && d.Parts() == nil
+}
+
+// Reused returns the record for a message whose ID belongs to another message. Its row gets a fixed ID
+// that depends on the payload, so a replay runs the handler, and a redelivery adds no second row.
+func (r Record) Reused() Record {
+	key, _ := r.Delivery.Confirmed() // a middleware can set the tenant
+	return r.reused(key)
+}
+
+// Superseded is like Reused, for a failed message whose ID the delivery of r has taken.
+func (r Record) Superseded(failed Copy) Record {
+	msg := failed.Message
+	r.Delivery = &delivery.Delivery{Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}}
+	r = r.reused(failed.Key)
+	r.Details.MovedFrom = failed.Key.MessageID
+	return r
+}
+
+func (r Record) reused(key inbox.Key) Record {
+	d := r.Delivery
+	r.Key = inbox.Key{
+		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
+		MessageID: reusedID(key, d.Original.Payload),
+	}
+	r.Details, r.Distinction = delivery.Details{UUID: d.Original.UUID}, ""
+	return r.storable()
+}

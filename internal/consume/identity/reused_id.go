@@ -1,0 +1,43 @@
+package identity
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// A message whose ID belongs to another message is stored under "reused-" and 26 characters. The first 13
+// are a hash of the original ID, so that an index finds the row by that ID. The others also depend on the
+// idempotency key and the payload. In row format 3, all 26 are one hash.
+
+const (
+	reusedPrefix = "reused-"
+	halfDigest   = 13
+	afterDigits  = "W" // sorts after every character of a digest
+)
+
+func reusedID(key inbox.Key, payload []byte) string {
+	from, _ := ReusedRange(key.MessageID)
+	return from + digest(key.MessageID + "\x00" + key.IdempotencyKey + "\x00" + string(payload))[:halfDigest]
+}
+
+// FormerReusedID returns the ID under which row format 3 stores a payload whose key belongs to
+// another message.
+func FormerReusedID(key inbox.Key, payload []byte) string {
+	return reusedPrefix + digest(key.MessageID+"\x00"+key.IdempotencyKey+"\x00"+string(payload))
+}
+
+// IsReusedOf reports whether rowID is a generated ID in the [ReusedRange] of id.
+func IsReusedOf(rowID, id string) bool {
+	if !rowformat.IsReused(rowID) {
+		return false
+	}
+	from, to := ReusedRange(id)
+	return from <= rowID && rowID < to
+}
+
+// ReusedRange returns the bounds of the IDs under which other payloads with the given ID are stored. The
+// upper bound is exclusive.
+func ReusedRange(id string) (from, to string) {
+	from = reusedPrefix + digest(id)[:halfDigest]
+	return from, from + afterDigits
+}

@@ -1,0 +1,112 @@
+package identity
+
+import (
+	"context"
+	"crypto/sha256"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// A Strategy names the rows of one delivery. ctx is the delivery's context before the application's
+// middlewares.
+type Strategy interface {
+	// Waiting returns the record of a message that is stored before its handler runs.
+	Waiting(ctx context.Context) Record
+	// Paused is like Waiting, but does not store a duplicate. known reports whether an ID is processed or
+	// accepted. After an error, the message must stay in its broker.
+	Paused(ctx context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error)
+	// Queued completes a record for the store's Behind method.
+	Queued(ctx context.Context, r Record) Record
+	// Taken returns the record to queue after Behind has returned taken, a [delivery.ErrIDTaken], for r.
+	Taken(ctx context.Context, r Record, taken error) Record
+
+	// Failed returns the record of a message whose delivery has failed.
+	Failed(ctx context.Context) Record
+	// Duplicate reports whether the failed message r must be acked instead of being stored, and under which
+	// key. known reports whether a key is processed or accepted.
+	Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool)
+	// Bury calls write with the dead row of r. If write's second argument is set, the message may be processed,
+	// so its dead hook must not run. hasHook is set if the hook would otherwise run.
+	Bury(r Record, hasHook bool, write func(row Record, mayBeProcessed bool) error) error
+
+	// Repeats returns the overdue messages that the delivery repeats. All of known have its ID, key and
+	// payload, and equal are those that also have its metadata. known is not empty.
+	Repeats(ctx context.Context, known, equal []*Overdue) []*Overdue
+}
+
+// Overdue is a failed message that was stored after its ack deadline, so that the broker redelivers it.
+type Overdue struct {
+	ID, RowID string            // as delivered, and as stored
+	Payload   [sha256.Size]byte // a digest of the delivered key and the payload
+	Content   [sha256.Size]byte // also of the metadata
+	Key       inbox.Key         // after the application's middlewares
+	Err       error             // as those middlewares received it
+	Cause     error             // of the canceled context; Watermill's Retry returns it instead of Err
+
+	Acked atomic.Bool // a redelivery was acked in time
+	Slow  atomic.Bool // a middleware has exceeded the deadline, so another run would reveal no key
+}
+
+// Plain is the default [Strategy]. It names a row by what the delivery has shown so far, and never runs the
+// application's middlewares. A doubtful copy gets its own row, and the inbox stage decides when that row runs.
+type Plain struct{ Entered *Record }
+
+// Waiting implements [Strategy].
+func (p Plain) Waiting(context.Context) Record { return *p.Entered }
+
+// Paused implements [Strategy].
+func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error) {
+	r = *p.Entered
+	if duplicate = known(r.Key); !duplicate || r.Details.KeyConfirmed {
+		return r, duplicate, nil
+	}
+	r = r.Apart(nil)            // a middleware may still change the ID
+	return r, known(r.Key), nil // an operator may have canceled an equal copy
+}
+
+// Queued implements [Strategy].
+func (Plain) Queued(ctx context.Context, r Record) Record {
+	if r = r.WithOrigin(ctx); r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
+		r.Details.IDs = delivery.IDsUnknown // a middleware may change only some IDs
+	}
+	return r
+}
+
+// Taken implements [Strategy].
+func (Plain) Taken(_ context.Context, r Record, taken error) Record { return r.Apart(taken) }
+
+// Failed implements [Strategy].
+func (p Plain) Failed(ctx context.Context) Record {
+	r := *p.Entered
+	if key, ok := r.Delivery.Confirmed(); ok {
+		if r.Details.PassedOn = r.Delivery.Result().PassedOn; key != r.Key || !r.Details.KeyConfirmed {
+			r = r.WithKey(key)
+		}
+	}
+	return r.WithOrigin(ctx)
+}
+
+// Duplicate implements [Strategy]. A duplicate can fail in a middleware, before or after the inbox stage.
+func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
+	if r.Delivery.Result().FailedInside {
+		return inbox.Key{}, false
+	}
+	key := r.Message()
+	return key, known(key)
+}
+
+// Bury implements [Strategy].
+func (Plain) Bury(r Record, _ bool, write func(Record, bool) error) error {
+	return write(r.ForDeadHook(r.Message().MessageID), false)
+}
+
+// Repeats implements [Strategy]. A middleware might tell a copy with other metadata apart, so the first
+// such copy runs. If that copy is overdue too, the broker changes the metadata of each redelivery.
+func (p Plain) Repeats(_ context.Context, known, equal []*Overdue) []*Overdue {
+	if len(equal) == 0 && (p.Entered.Details.KeyConfirmed || len(known) > 1 || known[0].Slow.Load()) {
+		return known
+	}
+	return equal
+}

@@ -1,0 +1,29 @@
+package identity
+
+import (
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+func TestAnotherIdempotencyKeyIsAChange(t *testing.T) {
+	with := func(key, trace string) Copy {
+		msg := message.NewMessage("id", []byte("{}"))
+		msg.Metadata = message.Metadata{"key": key, "trace": trace}
+		return Copy{Key: inbox.Key{MessageID: "id", IdempotencyKey: key}, Message: msg}
+	}
+	assert.True(t, Unchanged(with("1", "a"), with("1", "b"), delivery.IDsStable))
+	assert.False(t, Unchanged(with("1", "a"), with("2", "a"), delivery.IDsStable))
+
+	stored, delivered := with("1", "a"), with("1", "b")
+	stored.Key.Tenant, delivered.Key.Tenant = "north", "south"
+	assert.False(t, Unchanged(stored, delivered, delivery.IDsStable))
+
+	lowercased := with("k", "a")
+	lowercased.KeyConfirmed = true
+	assert.True(t, Unchanged(lowercased, with("K", "b"), delivery.IDsStable))
+}

@@ -1,0 +1,133 @@
+package pipeline
+
+import (
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// This file has the three stages that border on the application's code.
+
+// outsideMiddlewares runs directly outside the application's middlewares.
+func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		d := delivery.In(msg.Context())
+		if d.Probe != nil && s.Attempts != nil {
+			runProbe(d.Probe, msg, next)
+			return nil, nil // the outer stages would retry or dead-letter the message after a failure
+		}
+		pausable := s.Pause != nil && d.Probe == nil
+		if pausable {
+			if s.Pause.Cache.Paused(msg.Context(), s.Pause.Consumer(msg)) {
+				return nil, delivery.ErrPaused // the pause began during a backoff
+			}
+			d.Pause.Watched.Store(true)
+		}
+		d.ForgetRuns()
+		produced, err := next(msg)
+		if pausable && d.TakeStopped() { // a paused message is not retried or dead-lettered
+			return nil, delivery.ErrPaused
+		}
+		return produced, s.Outages.verdict(d, msg, err)
+	}
+}
+
+func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerFunc) {
+	defer func() { _ = recover() }() // the delivery from the inbox reports the panic
+	_, err := next(msg)
+	select {
+	case <-msg.Nacked():
+	default:
+		probe.Passed = err == nil
+	}
+}
+
+// blameMiddlewares makes an error of the application's middlewares count as an attempt.
+func blameMiddlewares(d *delivery.Delivery, err error) error {
+	if err == nil || !inbox.Transient(err) {
+		return err
+	}
+	// The application's middlewares can include a stage of the library, such as middleware.Leased.
+	if r := d.Result(); r.FailedInside && inbox.Transient(r.Cause) {
+		return err
+	}
+	return BlameUnexcused(err)
+}
+
+// insideMiddlewares runs directly inside the application's middlewares. A probe ends here.
+func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		d, watched := delivery.In(ctx), delivery.Watched(ctx)
+		if d != nil && d.Probe != nil && s.Attempts != nil {
+			d.Probe.Identify(msg)
+			return nil, d.Probe.Err
+		}
+		d.StartRun()
+		var produced []*message.Message
+		err := s.announcePart(d, msg)
+		if err == nil {
+			produced, err = next(msg)
+		}
+		if s.Pause != nil && watched != nil {
+			watched.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
+		}
+		if err == nil {
+			d.PassRun()
+			return produced, nil
+		}
+		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
+			if s.Application.Probe { // a poison queue then gets no copy, and SubscriberTx.watch restores the error
+				return nil, nil
+			}
+			err = interrupted
+		}
+		return produced, endRun(ctx, d, err)
+	}
+}
+
+// announcePart calls [Attempts.NextPart] unless msg is the first of its delivery. d may be nil.
+func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error {
+	if d == nil || s.Attempts == nil || s.Application.None {
+		return nil
+	}
+	if _, again := d.Confirmed(); !again {
+		return nil
+	}
+	err := s.Attempts.NextPart(msg)
+	if err != nil {
+		d.Leave(err)
+	}
+	return err
+}
+
+// aroundHandler runs directly outside the handler. It records the message's correlation ID, which the
+// outbox copies to outgoing messages. Watermill's CorrelationID middleware cannot do that: it runs
+// outside the transaction, after those messages have been stored.
+func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		ctx := msg.Context()
+		d := delivery.In(ctx)
+		d.NoteCorrelationID(msg)
+		if s.Transaction == nil { // the handler is middleware.Batch, which makes these checks in its transaction
+			return next(msg)
+		}
+		if err := s.Pause.Check(ctx, msg); err != nil {
+			return nil, Excuse(err)
+		}
+		if err := s.SubscriberTx.Check(ctx); err != nil {
+			return nil, err
+		}
+		produced, err := next(msg)
+		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
+			return nil, interrupted
+		}
+		if len(produced) > 0 { // the handler may have set the ID
+			d.NoteCorrelationID(msg)
+		}
+		return produced, Blame(err)
+	}
+}

@@ -1,0 +1,21 @@
+package pipeline
+
+import (
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// MayCommitDespite reports whether a delivery succeeds although a write of [delivery.Delivery.BeforeCommit] has returned err.
+func MayCommitDespite(err error) bool {
+	const noActiveTransaction = "25P01"
+	var state interface{ SQLState() string }
+	if errors.Is(err, uow.ErrEnded) || errors.As(err, &state) && state.SQLState() == noActiveTransaction {
+		return true // the handler has ended the transaction
+	}
+	// The message has left its row, or its payload is already stored or processed under the new ID.
+	needless := errors.Is(err, inbox.ErrInFlight) || errors.Is(err, delivery.ErrIDTaken) || errors.Is(err, delivery.ErrDuplicate)
+	return needless && !errors.Is(err, uow.ErrRollbackOnly)
+}

@@ -1,0 +1,18 @@
+package pipeline
+
+import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+
+// Strict: No effect, because failing a delivery would not make it safer.
+var logPausedUnacked = logline.Risk{
+	Event:   "paused_message_unacked",
+	Message: "WARNING: a paused message stays unacknowledged",
+	Detail:  "The message cannot be stored in the inbox. During a long pause, the broker can drop or dead-letter it, for example at its delivery limit. GoChannel loses it at shutdown.",
+	Remedy:  "Keep the pause short. See docs/operating.md#where-messages-wait for the settings that let the inbox store paused messages.",
+}
+
+var logPausedStored = logline.Info{
+	Event:   "paused_message_stored_at_shutdown",
+	Message: "WARNING: a held message was stored at shutdown",
+	Detail:  "A nack would have removed the paused message from its queue, so it is in the retry queue. Later messages can overtake it.",
+	Remedy:  "If EnableAccepted is off, turn it on or run an inbox subscriber, so that the message is delivered.",
+}

@@ -1,0 +1,145 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+)
+
+// Pause keeps the handlers of paused consumers from starting. It acts at these points, outermost first:
+//
+//   - [Pause.handle] stores or holds a paused message, outside any transaction.
+//   - [Stages.outsideMiddlewares] and [Stages.insideMiddlewares] turn a pause that stops a delivery into
+//     [delivery.ErrPaused], whatever the application's middlewares have done with that error.
+//   - [Pause.Check] runs directly before the handler. It stops a delivery that was admitted too long ago.
+type Pause struct {
+	Cache    *pauses.Cache
+	Consumer func(*message.Message) string
+	// Plan decides what happens to a paused message from a broker.
+	Plan func(*message.Message) PausePlan
+	// Ending is closed when the subscription is about to end. It may be nil.
+	Ending <-chan struct{}
+	Logger watermill.LoggerAdapter
+
+	warned sync.Map // by consumer
+}
+
+// PausePlan describes how a message from a broker waits for the end of a pause.
+type PausePlan struct {
+	// Store is set if the message should be stored in the inbox and acked. Otherwise, or if storing
+	// fails, the message is held.
+	Store bool
+	// StoreBeforeNack is set if a nack would discard the message. A held message is then stored instead
+	// of being nacked, even if that breaks the order.
+	StoreBeforeNack bool
+	// Hold is how long the message can stay unacked before it is nacked. Zero means no limit.
+	Hold time.Duration
+	// Safe is set if holding and nacking the message cannot make the broker drop it.
+	Safe bool
+	// Requeue, if set, nacks the message in a way that cannot dead-letter it. It is for pipelines
+	// without [Stages.Requeue].
+	Requeue func()
+}
+
+// handle calls next while the consumer is not paused. store moves a message to the inbox, and reports
+// whether the delivery can be acked.
+func (p *Pause) handle(msg *message.Message, store func(*message.Message) bool, next message.HandlerFunc) ([]*message.Message, error) {
+	ctx, consumer, arrived := msg.Context(), p.Consumer(msg), time.Now()
+	for paused := p.Cache.Paused(ctx, consumer); ; paused = true {
+		if paused {
+			if stored, err := p.storeOrHold(msg, consumer, arrived, store); stored || err != nil {
+				return nil, err
+			}
+		}
+		produced, err := next(msg)
+		if err == nil || !errors.Is(err, delivery.ErrPaused) {
+			return produced, err
+		}
+		msg.SetContext(ctx)
+	}
+}
+
+// storeOrHold stores a paused message, or holds it until the pause ends. It returns an error if the
+// message must be nacked.
+func (p *Pause) storeOrHold(msg *message.Message, consumer string, arrived time.Time, store func(*message.Message) bool) (stored bool, err error) {
+	ctx, d := msg.Context(), delivery.In(msg.Context())
+	d.Report(delivery.Unknown, nil)
+	plan := p.plan(msg)
+	storeIf := func(allowed bool) bool { return allowed && ctx.Err() == nil && store(msg) }
+	if storeIf(plan.Store || d.Rescue) {
+		return true, nil
+	}
+	if p.hold(ctx, consumer, arrived, plan) {
+		d.Shortened.Store(true)
+		return false, nil
+	}
+	// The database may have recovered, or the subscriber may have turned out to be concurrent.
+	if storeIf(p.plan(msg).Store || d.Rescue) {
+		return true, nil
+	}
+	if storeIf(plan.StoreBeforeNack) {
+		logPausedStored.Log(p.Logger, watermill.LogFields{"consumer": consumer, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)})
+		return true, nil
+	}
+	d.Pause.Nacked.Store(true)
+	if plan.Requeue != nil {
+		plan.Requeue()
+	}
+	return false, errStillPaused
+}
+
+func (p *Pause) plan(msg *message.Message) PausePlan {
+	if delivery.In(msg.Context()).Stored == nil {
+		return p.Plan(msg)
+	}
+	// The inbox subscriber releases a nacked message. The short hold prevents a busy loop while its
+	// cache disagrees with this one.
+	return PausePlan{Hold: pauses.MaxAge, Safe: true}
+}
+
+// errStillPaused nacks a held message. It wraps context.Canceled, so Watermill does not log it.
+var errStillPaused = fmt.Errorf("%w: %w", delivery.ErrPaused, context.Canceled)
+
+// hold waits for the end of the pause, and reports whether it came within the plan's limit.
+func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, plan PausePlan) bool {
+	if testhook.In[testhook.Step](ctx) != nil {
+		return false // package routertest keeps the nacked message until the pause ends
+	}
+	if !plan.Safe {
+		if _, warned := p.warned.LoadOrStore(consumer, true); !warned {
+			logPausedUnacked.Log(p.Logger, watermill.LogFields{"consumer": consumer, "topic": message.SubscribeTopicFromCtx(ctx)})
+		}
+	}
+	if plan.Hold > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, arrived.Add(min(plan.Hold, transport.PauseHold)))
+		defer cancel()
+	}
+	return p.Cache.Wait(ctx, consumer, p.Ending)
+}
+
+// Check returns an error unless the handler of msg may start. ctx carries the handler's transaction,
+// if it has one. p may be nil.
+func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
+	if p == nil {
+		return nil
+	}
+	switch allowed, err := p.Cache.MayStart(ctx, p.Consumer(msg)); {
+	case err != nil:
+		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	case !allowed:
+		return delivery.ErrPaused
+	}
+	return nil
+}

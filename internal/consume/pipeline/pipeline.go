@@ -1,0 +1,200 @@
+// Package pipeline defines the order of the stages around a handler, for both router.Router and
+// middleware.Chain. Package middleware imports this package, so the callers supply the middlewares.
+package pipeline
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// ErrContextLost is returned for a message that no longer has the context of its delivery.
+var ErrContextLost = errors.New("a middleware or decorator passed on a message without the original message's context; " +
+	"after msg.Copy, call copied.SetContext(msg.Context())")
+
+// Stages are the middlewares around a handler, outermost first. Nil stages are omitted.
+//
+// The application's middlewares run between [Stages.Outer] and [Stages.Inner], outside the
+// handler's transaction. If one of them swallows an error, the failed run is still rolled back.
+type Stages struct {
+	Application Application
+
+	Requeue    func(*message.Message) // nacks a message after a transient error, without dead-lettering it
+	RequeueAll bool                   // applies Requeue after every error
+	CustomID   bool                   // the message ID is not the UUID
+	Redelivery Redelivery             // reruns the stages where a nack would discard the message or loop
+	Pause      *Pause                 // makes the stages obey a pause of the consumer
+	Outages    *Outages               // is shared by the handlers of a router; must not be nil
+	// SubscriberTx makes the stages notice a use of watermill-sql's transaction.
+	SubscriberTx *SubscriberTx
+
+	Telemetry message.HandlerMiddleware // records the span and counts nacks
+	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
+	// Attempts counts a failed delivery. It then waits out the backoff, moves the message to the
+	// retry queue, or marks it as dead.
+	Attempts Attempts
+	// MarkUnreadable adds a metadata entry to an undecodable message that is stored as dead, so
+	// that a replay decodes it again. A message sent to the dead-letter topic does not get the
+	// entry.
+	MarkUnreadable   message.HandlerMiddleware
+	DeadLetter       message.HandlerMiddleware // publishes a failed message and acks it
+	Interrupted      message.HandlerMiddleware // makes the error of a canceled delivery transient
+	Retry            message.HandlerMiddleware // logs failures and retries in the process
+	ShortErrors      message.HandlerMiddleware // truncates error texts
+	Recover          message.HandlerMiddleware // converts panics to errors
+	RejectUnreadable message.HandlerMiddleware // fails a message that the marshaler could not decode
+	Limit            message.HandlerMiddleware // limits the concurrent runs of the inner stages
+
+	Strict      message.HandlerMiddleware // fails a delivery that reveals a risk
+	FormerName  message.HandlerMiddleware // skips a message that was handled under the consumer's former name
+	AmbiguousID message.HandlerMiddleware // see [Attempts.ReportAmbiguousID]
+	SkipStored  message.HandlerMiddleware // see [Attempts.SkipStored]
+	Seen        message.HandlerMiddleware // skips a redelivered duplicate without a transaction
+	Transaction message.HandlerMiddleware // begins the transaction, or takes the lease
+	Inbox       message.HandlerMiddleware // inserts the inbox row, or skips a duplicate
+	Outbox      message.HandlerMiddleware // inserts the returned messages
+
+	// Shared handles several messages in one transaction, in place of the stages Seen, Transaction,
+	// Inbox and Outbox. Redelivered messages still use those stages, because they may fail again or
+	// be running elsewhere, which would delay the whole transaction.
+	Shared      message.HandlerMiddleware
+	Redelivered func(*message.Message) bool
+
+	// Work and Replies support Watermill's package requestreply. Replies is the outbox for error
+	// replies. If it is set, a command's handler runs in a savepoint of Work. If the handler
+	// replies with an error, its writes are rolled back and the reply is inserted into Replies.
+	Work    *uow.UnitOfWork
+	Replies delivery.Stager
+
+	RefuseOutput message.HandlerMiddleware // fails a handler that returns messages without an outbox
+	DelayOutput  message.HandlerMiddleware // applies the default delay of the handler's publisher
+}
+
+// Application describes the application's middlewares around a handler.
+type Application struct {
+	// None is set if there are known to be none.
+	None bool
+	// Probe is the setting ProbeMiddlewares, which lets them see a success for an unprocessed message.
+	Probe bool
+}
+
+// Attempts is middleware.Attempts with the calls that only a pipeline makes. next is always the
+// following stages, which keep a [delivery.Probe] from the handler.
+type Attempts interface {
+	// Handle runs one delivery.
+	Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error)
+	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
+	StorePaused(msg *message.Message, next message.HandlerFunc) bool
+	// IsProcessed reports whether the whole message is processed or a duplicate, although a middleware has failed.
+	IsProcessed(msg *message.Message) bool
+	// NextPart is called if the application's middlewares pass on a message again in the same delivery,
+	// for example as another part of a split message. After an error, that message must not run.
+	NextPart(msg *message.Message) error
+	// SkipStored is a stage inside the application's middlewares. It keeps a message from the handler if only
+	// those middlewares reveal that it is already retrying or dead in another row.
+	SkipStored(next message.HandlerFunc) message.HandlerFunc
+	// ReportAmbiguousID is a stage inside the application's middlewares. It reports a record whose ID
+	// differs from its ID under watermill-kafka; see identity.UUIDAmbiguous.
+	ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc
+}
+
+// NewAttempts is a func(middleware.FailureStore, middleware.AttemptsConfig, Application) Attempts. Package
+// middleware sets it for package router, which keeps it out of the public API.
+//
+// Declaring that type here would be an import cycle, so package router asserts it once, when the program
+// starts. Package backend does not apply: middleware.Attempts returns a function, which cannot embed a handle.
+var NewAttempts any
+
+// Outer returns the stages outside the application's middlewares.
+func (s Stages) Outer() []message.HandlerMiddleware {
+	var watchTx message.HandlerMiddleware
+	if s.SubscriberTx != nil {
+		watchTx = s.SubscriberTx.watch
+	}
+	return present(s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.deadLetter(),
+		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.outsideMiddlewares)
+}
+
+// Inner returns the stages between the application's middlewares and the handler.
+func (s Stages) Inner() []message.HandlerMiddleware {
+	transaction := present(s.Seen, s.Transaction, s.Inbox, s.Outbox)
+	if s.Shared != nil {
+		transaction = present(s.sharedOr(transaction))
+	}
+	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored), transaction...)
+	if s.Replies != nil {
+		stages = append(stages, s.rollBackFailedCommand)
+	}
+	return append(stages, present(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
+}
+
+// attempt passes a delivery to Attempts unless its consumer is paused.
+func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
+	handle := next
+	if s.Attempts != nil {
+		handle = func(msg *message.Message) ([]*message.Message, error) { return s.Attempts.Handle(msg, next) }
+	}
+	if s.Pause == nil {
+		return handle
+	}
+	store := func(msg *message.Message) bool { return s.Attempts != nil && s.Attempts.StorePaused(msg, next) }
+	return func(msg *message.Message) ([]*message.Message, error) { return s.Pause.handle(msg, store, handle) }
+}
+
+// deadLetter returns DeadLetter, which must not publish a processed message whose middleware has failed afterward.
+// Attempts acks such a message as a duplicate.
+func (s Stages) deadLetter() message.HandlerMiddleware {
+	if s.DeadLetter == nil || s.Attempts == nil {
+		return s.DeadLetter
+	}
+	reveal := MapError(func(err error) error {
+		if hidden := (processedError{}); errors.As(err, &hidden) {
+			return hidden.cause
+		}
+		return err
+	})
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return reveal(s.DeadLetter(func(msg *message.Message) ([]*message.Message, error) {
+			produced, err := next(msg)
+			if err != nil && !inbox.Transient(err) && s.Attempts.IsProcessed(msg) {
+				err = processedError{err}
+			}
+			return produced, err
+		}))
+	}
+}
+
+// processedError hides an error from DeadLetter, which ignores transient errors.
+type processedError struct{ cause error }
+
+func (p processedError) Error() string { return p.cause.Error() }
+func (processedError) Unwrap() error   { return inbox.ErrInterrupted }
+
+func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		alone, together := Wrap(next, separate), s.Shared(next)
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if s.Redelivered(msg) {
+				return alone(msg)
+			}
+			return together(msg)
+		}
+	}
+}
+
+// Wrap applies stages to handler, the first stage outermost.
+func Wrap(handler message.HandlerFunc, stages []message.HandlerMiddleware) message.HandlerFunc {
+	for _, stage := range slices.Backward(stages) {
+		handler = stage(handler)
+	}
+	return handler
+}
+
+func present(stages ...message.HandlerMiddleware) []message.HandlerMiddleware {
+	return slices.DeleteFunc(stages, func(m message.HandlerMiddleware) bool { return m == nil })
+}

@@ -1,0 +1,42 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+var errCommandFailed = errors.New("the command failed and its handler published an error reply")
+
+// rollBackFailedCommand supports AckCommandErrors of Watermill's package requestreply, which turns
+// a handler's error into a reply and returns nil. The handler's writes are rolled back. The inbox
+// row and the reply are committed.
+func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) (produced []*message.Message, err error) {
+		if !delivery.ExpectsReply(msg) {
+			return next(msg)
+		}
+		ctx, replies := delivery.WithErrorReplies(msg.Context())
+		succeeded := false
+		err = s.Work.Do(ctx, func(savepoint context.Context) error {
+			msg.SetContext(savepoint)
+			produced, err = next(msg)
+			if err == nil && replies.Any() {
+				return errCommandFailed
+			}
+			succeeded = err == nil
+			return err
+		})
+		msg.SetContext(ctx)
+		if errors.Is(err, errCommandFailed) {
+			return nil, replies.Stage(ctx, s.Replies)
+		}
+		if succeeded {
+			err = AfterSuccess(err)
+		}
+		return produced, err
+	}
+}

@@ -1,0 +1,198 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// settle passes a copy of the message to the other stages, so that a handler's own call to Ack or
+// Nack does not reach the broker directly. The transaction can still fail after such a call, so the
+// original message is acked or nacked only after the commit or rollback.
+func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if s.Shared != nil && s.Application.None {
+			growStack[waitingRoom](false)
+		} else {
+			growStack[handlerRoom](false)
+		}
+		delivery.AfterDecorators(msg, !s.CustomID)
+		ctx, delivered, state := msg.Context(), delivery.Capture(msg), redelivery{began: time.Now()}
+		for {
+			produced, err := runCopy(msg, next)
+			if err == nil {
+				return produced, nil
+			}
+			if !s.awaitRedelivery(ctx, &state, err) {
+				if s.Requeue != nil && s.requeues(err) {
+					s.Requeue(msg)
+				}
+				return nil, err
+			}
+			delivered.Restore(msg) // the copy has shared its payload and metadata
+		}
+	}
+}
+
+func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+	own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
+	own.Metadata = msg.Metadata
+	delivery.CopyOptions(own, msg)
+	returned := false
+	defer func() {
+		if !returned { // after runtime.Goexit, Watermill does not nack
+			own.Nack()
+			msg.Nack()
+		}
+	}()
+	produced, err := next(own)
+	returned = true
+	if err != nil {
+		own.Nack()
+		return nil, err
+	}
+	own.Ack()
+	if i := slices.Index(produced, own); i >= 0 { // the handler returned its input
+		msg.UUID, msg.Payload, msg.Metadata = own.UUID, own.Payload, own.Metadata
+		produced = slices.Clone(produced)
+		produced[i] = msg
+	}
+	return produced, nil
+}
+
+type (
+	// handlerRoom is the goroutine stack space that handling a message needs, including the calls into
+	// the database driver. The runtime rounds the stack up to 16 KiB.
+	handlerRoom [9 << 10]byte
+	// waitingRoom is enough for a message whose handler runs in the goroutine of a shared transaction,
+	// unless the application has middlewares. The stack then has 8 KiB.
+	waitingRoom [4 << 10]byte
+)
+
+// growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
+// message, and copying its stack at every doubling is expensive; see BenchmarkChain in package middleware.
+// For the same reason, the stages keep their rare cases in separate functions, whose large frames are not on
+// the stack while the handler runs. TestDeliveryFitsItsStackReserve checks both sizes.
+//
+// Entering the function reserves the array. Pass false, so that the array is not also cleared.
+//
+//go:noinline
+func growStack[Room handlerRoom | waitingRoom](use bool) byte {
+	if !use {
+		return 0
+	}
+	var room Room
+	return touch(&room[0])
+}
+
+// touch uses the array of growStack, so that the compiler does not optimize it away.
+//
+//go:noinline
+func touch(room *byte) byte { return *room }
+
+var (
+	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
+	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
+	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
+	// ErrNackDue reports that the backoff after [ErrNacked] has elapsed. A nack cannot be undone, so the
+	// stages must run again with a new copy of the message.
+	ErrNackDue = fmt.Errorf("%w", ErrNacked)
+)
+
+// Redelivery decides when the stages run again for a broker's message that stays unacked. Unlike a
+// redelivery by the broker, that cannot discard the message or use up its delivery limit.
+type Redelivery struct {
+	// Discards reports whether a nack can remove the message from its queue. It may be nil.
+	// first and latest are the errors of the delivery's first and latest run.
+	Discards func(ctx context.Context, first, latest error) bool
+	// NackHold limits how long a message is held after an interruption that the application's
+	// middlewares have hidden. Without [Stages.Attempts], it also applies after a handler's nack.
+	NackHold time.Duration
+	// Ending is closed when the subscription is about to end. It may be nil.
+	Ending <-chan struct{}
+	// Stores is set if [Stages.Attempts] stores a message that would be discarded, once Ending is closed.
+	Stores bool
+}
+
+// redelivery is the state of [Redelivery] for one delivery.
+type redelivery struct {
+	began time.Time
+	runs  int
+	first error
+	last  bool // the latest run began after the delivery was canceled
+}
+
+// The backoff after a handler's Nack follows Retry.Pauses, or starts at minRedeliveryDelay without
+// a schedule. It starts again after a restart. An accepted message uses Accepted.MinRetry and
+// Accepted.MaxRetry instead.
+const (
+	minRedeliveryDelay = time.Second
+	maxDiscardDelay    = 30 * time.Second
+	maxNackDelay       = 5 * time.Minute
+)
+
+func (r *redelivery) delay(limit time.Duration) time.Duration {
+	return min(minRedeliveryDelay<<min(r.runs-1, 16), limit)
+}
+
+// requeues reports whether the broker should deliver a message again after err.
+func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transient(err) }
+
+// awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again.
+func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) bool {
+	d := delivery.In(ctx)
+	if r.runs++; d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
+		return false // the inbox subscriber and the pause stages have their own rules
+	}
+	if r.runs == 1 {
+		r.first = err
+	}
+	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
+	switch {
+	case nacked && errors.Is(err, ErrNackDue):
+		return true
+	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first, err):
+		return s.Redelivery.avoidDiscard(ctx, r)
+	case errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil:
+		// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
+		d.Shortened.Store(true)
+		delay := minRedeliveryDelay
+		if errors.Is(err, errDropped) { // the middleware may act on each failure, for example by publishing a copy
+			delay = r.delay(maxDiscardDelay)
+		}
+		return s.Redelivery.hold(ctx, delay, r.began.Add(s.Redelivery.NackHold))
+	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
+		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
+	}
+	return false
+}
+
+// hold waits for delay, and reports whether it has elapsed before end.
+func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Time) bool {
+	left := time.Until(end)
+	return timeutil.Sleep(ctx, min(delay, left), c.Ending) && delay < left
+}
+
+// avoidDiscard keeps a message for as long as its delivery lasts.
+func (c *Redelivery) avoidDiscard(ctx context.Context, r *redelivery) bool {
+	if r.last {
+		return false
+	}
+	select {
+	case <-c.Ending: // keep trying until the close timeout cancels ctx
+		timeutil.Sleep(ctx, minRedeliveryDelay)
+	default:
+		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)
+	}
+	r.last = ctx.Err() != nil
+	return !r.last || c.Stores
+}

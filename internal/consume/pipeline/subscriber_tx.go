@@ -1,0 +1,171 @@
+package pipeline
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// ErrRolledBack marks a delivery whose subscriber's transaction was rolled back completely, not just
+// to a savepoint.
+var ErrRolledBack = errors.New("the joined transaction was rolled back; the subscriber will begin a new transaction")
+
+// ErrNeedsJoiner fails a delivery whose handler uses watermill-sql's transaction and cannot join it.
+var ErrNeedsJoiner = errors.New("the handler uses watermill-sql's transaction (TxFromContext), but its inbox row would commit separately, so a crash could lose its writes; " +
+	"set Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3, and use the subscriber's database for the unit of work")
+
+// SubscriberTx keeps a handler with an inbox from writing to a watermill-sql transaction that it has
+// not joined. The inbox row would commit before those writes, so the redelivery after a crash would
+// be skipped.
+//
+// Only a lookup in the context shows that a handler uses that transaction. SubscriberTx rolls the
+// transaction back before the lookup returns, and interrupts the delivery. The subscriber can then
+// record no ack, so it redelivers the message.
+type SubscriberTx struct {
+	// Joiner is the application's Joiner, or nil.
+	Joiner uow.Joiner
+	// OnUse is called after the rollback, and reports whether later deliveries join the subscriber's
+	// transaction. tx is nil unless the subscriber uses database/sql. If OnUse is nil, they do not.
+	OnUse func(tx *sql.Tx) (join bool)
+	// OnMissing, if set, is called if TxFromContext finds no transaction in ctx.
+	OnMissing func(ctx context.Context)
+	// Unreadable is set if the transaction has an unknown type. Reading any value of watermill-sql then counts as its use.
+	Unreadable atomic.Bool
+
+	key         atomic.Value // watermill-sql's context key, once OnUse has returned true
+	interrupted atomic.Value // the UUID of the last message that was interrupted inside watch
+}
+
+// Joins reports whether deliveries run in the subscriber's transaction.
+func (s *SubscriberTx) Joins() bool { return s.Joiner != nil || s.key.Load() != nil }
+
+// Join is the [uow.Joiner] of the handler.
+func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
+	if s.Joiner != nil {
+		with, found = s.Joiner(ctx)
+	} else if key := s.key.Load(); key != nil {
+		if tx := introspect.StandardTx(ctx.Value(key)); tx != nil {
+			with, found = uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
+		}
+	} else {
+		return with, false
+	}
+	if w, ok := ctx.Value(s).(*txWatch); ok && !found { // the Joiner may be for another major version
+		w.unjoined.Store(true)
+	}
+	return with, found
+}
+
+// Check returns an error if the delivery of ctx was interrupted. Call it before and after the
+// handler, in its transaction, because the handler may ignore the errors of its statements. s may be nil.
+func (s *SubscriberTx) Check(ctx context.Context) error {
+	if s == nil {
+		return nil
+	}
+	if w, ok := ctx.Value(s).(*txWatch); ok {
+		if err := w.err.Load(); err != nil {
+			return Excuse(*err)
+		}
+	}
+	return nil
+}
+
+// WatchDecorators makes msg notice a use of the transaction in a subscriber decorator, which could
+// pass the transaction to the handler.
+func (s *SubscriberTx) WatchDecorators(msg *message.Message) { s.startWatch(msg) }
+
+func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
+	w := &txWatch{Context: msg.Context(), owner: s}
+	w.unjoined.Store(!s.Joins())
+	msg.SetContext(w)
+	return w
+}
+
+// watch runs outside the application's middlewares, which can use the transaction too.
+func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if decorators, ok := msg.Context().Value(s).(*txWatch); ok {
+			decorators.unjoined.Store(false)
+			if interrupted := decorators.err.Load(); interrupted != nil {
+				return nil, *interrupted
+			}
+		}
+		id, w := msg.UUID, s.startWatch(msg)
+		if last, ok := s.interrupted.Load().(string); ok && last == id {
+			delivery.In(w).MarkPassedOn() // a deduplicating middleware would drop the redelivery
+		}
+		produced, err := next(msg)
+		w.unjoined.Store(false) // after the ack, the subscriber uses its transaction again
+		msg.SetContext(w.Context)
+		if interrupted := w.err.Load(); interrupted != nil {
+			s.interrupted.Store(id)
+			return nil, *interrupted
+		}
+		return produced, err
+	}
+}
+
+// txWatch is a message's context that notices calls of watermill-sql's TxFromContext.
+type txWatch struct {
+	context.Context
+	owner    *SubscriberTx
+	unjoined atomic.Bool
+	used     sync.Once
+	err      atomic.Pointer[error] // set once the delivery is interrupted
+}
+
+func (w *txWatch) Value(key any) any {
+	if key == any(w.owner) {
+		return w
+	}
+	value := w.Context.Value(key)
+	if _, isTx := value.(rollbacker); !isTx && value != nil && !w.owner.Unreadable.Load() || !w.unjoined.Load() {
+		return value
+	}
+	if value != nil {
+		w.noteUse(key, value)
+	} else if w.owner.OnMissing != nil && introspect.IsSQLTxKey(key) {
+		w.owner.OnMissing(w.Context)
+	}
+	return value
+}
+
+// noteUse interrupts the delivery if value is the subscriber's transaction. A wrapper around the
+// subscriber can have stored that transaction under another key.
+func (w *txWatch) noteUse(key, value any) {
+	if !introspect.IsSQLTxKey(key) {
+		if key = introspect.SQLTxKey(w.Context, nil); key == nil || !introspect.SameTx(value, w.Context.Value(key)) {
+			return
+		}
+	}
+	tx, _ := w.Context.Value(key).(rollbacker)
+	w.used.Do(func() { w.interrupt(key, tx) })
+}
+
+type rollbacker interface{ Rollback() error }
+
+func (w *txWatch) interrupt(key any, tx rollbacker) {
+	// At the ack deadline, the subscriber ends the transaction, and a pgx transaction is not safe for
+	// concurrent use.
+	standard := introspect.StandardTx(tx)
+	if standard != nil || tx != nil && w.Err() == nil {
+		_ = tx.Rollback() // the transaction is unusable after an error too
+	}
+	cause := ErrNeedsJoiner
+	if s := w.owner; s.OnUse != nil && s.OnUse(standard) {
+		s.key.Store(key)
+		cause = ErrRolledBack
+	}
+	err := fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause)
+	w.err.Store(&err)
+}

@@ -1,0 +1,44 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"regexp"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// AfterSuccess returns err, the result of a step between a handler's success and the end of its commit. If the
+// transaction was already aborted or unusable, the result is a [delivery.UncommittedError]. An error that rejects the
+// handler's work, such as a deferred constraint or an invalid outgoing message, is returned unchanged.
+func AfterSuccess(err error) error {
+	if err == nil || !isUnusable(err) {
+		return err
+	}
+	return delivery.UncommittedError{Err: err}
+}
+
+func isUnusable(err error) bool {
+	const idleTimeout, transactionTimeout, terminated = "25P03", "25P04", "57P01"
+	var server interface{ SQLState() string }
+	if errors.As(err, &server) {
+		switch server.SQLState() {
+		case idleTimeout, transactionTimeout, terminated:
+			return true
+		}
+	}
+	// MySQL's driver fails the commit with the error of an earlier, canceled statement.
+	var op *uow.OpError
+	if errors.As(err, &op) && op.Op == "commit" && (errors.Is(op.Err, context.Canceled) || errors.Is(op.Err, context.DeadlineExceeded)) {
+		return true
+	}
+	return txmark.IsUnusable(err) || dialect.Aborted(err) || dialect.Connection(err) || unusableText.MatchString(err.Error()) ||
+		txmark.FailedCommit.MatchString(err.Error()) || errors.Is(err, uow.ErrEnded) || errors.Is(err, uow.ErrRollbackOnly)
+}
+
+// unusableText matches the other errors of lib/pq, pgx and SQLite that have no code of their own.
+var unusableText = regexp.MustCompile(`unexpected transaction status|already a query being processed|` +
+	`pq: unexpected \w+ response|conn busy|conn closed|no transaction is active`)

@@ -1,0 +1,101 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	wm "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/sony/gobreaker"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// The application's middlewares can replace or drop an error. Watermill's Retry returns the context's
+// error, and its CircuitBreaker returns its own. Whether a failure counts is therefore decided from
+// [delivery.Result.Runs], which is recorded inside those middlewares.
+
+var (
+	// errHidden marks an interruption that the application's middlewares have not returned. The message
+	// stays unacked and runs again; see [Stages.awaitRedelivery].
+	errHidden  = fmt.Errorf("%w", inbox.ErrInterrupted)
+	errDropped = fmt.Errorf("%w, and a middleware dropped the error", errHidden)
+)
+
+// interrupted reports whether a run ended in an outage, a wait for the pool or a canceled delivery.
+func interrupted(err error) bool {
+	return inbox.Transient(err) && !errors.Is(err, ErrNacked) && (errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, inbox.ErrStore))
+}
+
+// endRun records the error of a run, and returns it as the application's middlewares receive it.
+func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
+	switch {
+	case inbox.Transient(err):
+	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
+		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
+	case IsBareCancel(err):
+		err = Blame(err)
+	}
+	err = Excuse(err)
+	d.EndRun(err)
+	return err
+}
+
+// Outages holds the time of the latest interrupted run of a router's handlers, which can share a
+// circuit breaker. The zero value is ready to use.
+type Outages struct{ latest atomic.Pointer[time.Time] }
+
+// recoveryTime is how long after an outage a circuit breaker's rejections do not count. By default, a
+// breaker stays open for a minute, and again after each failed trial.
+const recoveryTime = 10 * time.Minute
+
+// verdict returns the result of the application's middlewares, which have returned err. An error
+// that does not count is only quoted, because it may be marked as permanent.
+func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
+	runs := d.Result().Runs
+	inner := runs.LastErr
+	// A timeout around a retry middleware can always expire before the last retry of a failing handler.
+	if runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil {
+		return blameMiddlewares(d, err)
+	}
+	stopped := interrupted(inner)
+	// A retry with the canceled context that Watermill's Timeout has left is no outage. It can recur indefinitely.
+	if stopped && (d.Err() != nil || !errors.Is(inner, context.Canceled)) {
+		now := time.Now()
+		o.latest.Store(&now)
+	}
+	switch {
+	case err == nil && stopped && !poisoned(d, msg): // a poison queue would get a copy per run
+		return fmt.Errorf("%w: %w", errDropped, inner)
+	case err == nil, inbox.Transient(inner) && inbox.Transient(err):
+		return err
+	case stopped:
+		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
+	case inbox.Transient(inner):
+		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
+	case !runs.Started && mayBeBreaker(err) && o.isRecent():
+		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
+	}
+	return blameMiddlewares(d, err)
+}
+
+// poisoned reports whether Watermill's poison queue has published msg during its delivery.
+func poisoned(d *delivery.Delivery, msg *message.Message) bool {
+	return msg.Metadata[wm.ReasonForPoisonedKey] != d.Original.Metadata[wm.ReasonForPoisonedKey]
+}
+
+// mayBeBreaker reports whether err is a rejection by Watermill's CircuitBreaker, or the timeout that
+// Watermill's Retry returns in its place.
+func mayBeBreaker(err error) bool {
+	return errors.Is(err, gobreaker.ErrOpenState) || errors.Is(err, gobreaker.ErrTooManyRequests) ||
+		err == context.DeadlineExceeded //nolint:errorlint // a wrapped timeout is a middleware's own failure
+}
+
+func (o *Outages) isRecent() bool {
+	latest := o.latest.Load()
+	return latest != nil && time.Since(*latest) < recoveryTime
+}

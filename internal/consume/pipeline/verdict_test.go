@@ -1,0 +1,28 @@
+package pipeline
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/sony/gobreaker"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// Otherwise the canceled retries behind Watermill's Timeout could excuse an open breaker indefinitely.
+func TestB6_CanceledRetryIsNoOutage(t *testing.T) {
+	for cause, excused := range map[error]bool{context.Canceled: false, context.DeadlineExceeded: true} {
+		var outages Outages
+		msg := message.NewMessage("a", nil)
+		d := delivery.New(msg, delivery.Pipeline{})
+		err := endRun(t.Context(), d, fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause))
+		require.True(t, inbox.Transient(outages.verdict(d, msg, err)))
+
+		d.ForgetRuns()
+		require.Equal(t, excused, inbox.Transient(outages.verdict(d, msg, gobreaker.ErrOpenState)), cause)
+	}
+}

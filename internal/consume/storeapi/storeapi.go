@@ -1,0 +1,84 @@
+// Package storeapi declares the operations that the built-in stores offer only to the library.
+//
+// It extends package backend to stores that an application has wrapped. Each handle has a method with
+// its own name, which Go promotes even if the wrapper also embeds a unit of work or the other store.
+package storeapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
+)
+
+// Inbox is the internal API of an inbox store. A field is nil if the store lacks the operation.
+type Inbox struct {
+	Lanes    delivery.Lanes
+	Parts    identity.PartStore
+	ReadCopy identity.CopyReader
+	MoveCopy identity.CopyMover
+	PurgeLag purge.Probe
+	Erase    erasure.Inbox
+}
+
+// Outbox is the internal API of an outbox store. A field is nil if the store lacks the operation.
+type Outbox struct {
+	PurgeLag purge.Probe
+	Erase    *erasure.Outbox
+}
+
+// InboxHandle is embedded by an inbox store.
+type InboxHandle backend.Handle[Inbox]
+
+// OutboxHandle is embedded by an outbox store.
+type OutboxHandle backend.Handle[Outbox]
+
+// Handle returns the value that the store embeds.
+func (api Inbox) Handle() InboxHandle { return InboxHandle(backend.New(api)) }
+
+// Handle returns the value that the store embeds.
+func (api Outbox) Handle() OutboxHandle { return OutboxHandle(backend.New(api)) }
+
+func (h InboxHandle) inbox() Inbox { return backend.Of(backend.Handle[Inbox](h)) }
+
+func (h OutboxHandle) outbox() Outbox { return backend.Of(backend.Handle[Outbox](h)) }
+
+// InboxOf returns the API of store or of the store that it wraps. It is empty for a custom store.
+func InboxOf[T any](store T) Inbox {
+	if s, ok := unwrap.As[interface{ inbox() Inbox }](store); ok {
+		return s.inbox()
+	}
+	return Inbox{}
+}
+
+// OutboxOf is like [InboxOf] for an outbox.
+func OutboxOf[T any](store T) Outbox {
+	if s, ok := unwrap.As[interface{ outbox() Outbox }](store); ok {
+		return s.outbox()
+	}
+	return Outbox{}
+}
+
+// Lag returns a function that measures the purge lag of an inbox or an outbox. That function returns 0
+// if the store cannot measure it.
+func Lag[T any](store T, keep purge.Retention) func(context.Context) (time.Duration, error) {
+	return func(ctx context.Context) (time.Duration, error) {
+		for _, probe := range []purge.Probe{InboxOf(store).PurgeLag, OutboxOf(store).PurgeLag} {
+			if probe != nil {
+				return probe(ctx, keep)
+			}
+		}
+		return 0, nil
+	}
+}
+
+// Erase calls [erasure.Run] with the SQL stores in and out. A nil store is skipped.
+func Erase(ctx context.Context, in, out erasure.Store, e inbox.Erasure) erasure.Result {
+	return erasure.Run(ctx, InboxOf(in).Erase, OutboxOf(out).Erase, e)
+}

@@ -1,0 +1,185 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+)
+
+// CheckAWS returns a publisher that checks each message against the limits of SQS or SNS, because those
+// services can alter or discard a message without an error. It returns publisher itself unless that is,
+// or wraps, a watermill-aws publisher. The content of a message is checked only with the default marshaler.
+//
+// Publish returns the result of reject for a message that cannot arrive unchanged. If the outcome depends
+// on the application's code or on AWS settings, Publish logs a risk instead, and fails only under Strict.
+//
+// An empty or non-UTF-8 text is rejected on both services. A character that [SQSAllows] excludes,
+// or more than nine metadata entries, is rejected on SQS and is a risk on SNS. A missing
+// deduplication ID on a FIFO topic is a risk, which is checked on SQS even with a custom marshaler.
+// A wrapper other than Watermill's metrics decorator, or a custom GenerateSendMessageInput, might
+// encode the message, and so turns rejections into risks.
+func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, reject func(error) error) message.Publisher {
+	wrapped := false
+	for _, layer := range unwrap.Layers(publisher) {
+		found, err := introspect.ReadAWSPublisher(layer)
+		logline.IfUnreadable(logger, err, "The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
+		if found.Service == "SQS" || found.Service == "SNS" && !found.CustomMarshaler {
+			c := &awsChecker{Publisher: publisher, aws: found, mayEncode: wrapped || found.CustomInput, logger: logger, reject: reject}
+			if each, ok := publisher.(eachPublisher); ok {
+				return awsEachChecker{c, each}
+			}
+			return c
+		}
+		wrapped = wrapped || !introspect.IsMetricsPublisher(layer)
+	}
+	return publisher
+}
+
+type awsChecker struct {
+	message.Publisher
+	aws       introspect.AWSPublisher
+	mayEncode bool // the application can change the message after the check
+	logger    watermill.LoggerAdapter
+	reject    func(error) error
+	logged    sync.Map // the time of the last warning, by event and topic
+}
+
+// Publish sends no message unless all of them pass the check.
+func (c *awsChecker) Publish(topic string, messages ...*message.Message) error {
+	for _, msg := range messages {
+		if err := c.check(topic, msg); err != nil {
+			return c.reject(err)
+		}
+	}
+	return c.Publisher.Publish(topic, messages...)
+}
+
+// eachPublisher has the method of outboxstore.EachPublisher.
+type eachPublisher interface {
+	PublishEach(topic string, messages ...*message.Message) []error
+}
+
+type awsEachChecker struct {
+	*awsChecker
+	each eachPublisher
+}
+
+// PublishEach publishes the messages separately if any of them fails the check.
+func (c awsEachChecker) PublishEach(topic string, messages ...*message.Message) (errs []error) {
+	if !slices.ContainsFunc(messages, func(msg *message.Message) bool { return c.check(topic, msg) != nil }) {
+		return c.each.PublishEach(topic, messages...)
+	}
+	for _, msg := range messages {
+		errs = append(errs, c.Publish(topic, msg))
+	}
+	return errs
+}
+
+// The default SNS marshaler sends these metadata entries as parameters, not as attributes.
+const snsGroupKey, snsDeduplicationKey = "MessageGroupId", "MessageDeduplicationId"
+
+func (c *awsChecker) check(topic string, msg *message.Message) error {
+	var invalid, undeliverable, noDeduplicationID error
+	fifo := strings.HasSuffix(topic, ".fifo")
+	if c.aws.Service == "SQS" {
+		if !c.aws.CustomMarshaler {
+			invalid = checkSQS(msg)
+		}
+		if fifo && !c.aws.CustomInput { // a marshaler cannot set the ID
+			noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
+		}
+	} else {
+		if invalid = checkTexts(msg, "SNS", utf8.ValidRune); invalid == nil {
+			undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
+		}
+		if fifo && msg.Metadata[snsDeduplicationKey] == "" {
+			noDeduplicationID = errors.New("the metadata has no " + snsDeduplicationKey)
+		}
+	}
+	if invalid != nil && !c.mayEncode {
+		return invalid
+	}
+	return errors.Join(
+		c.warn(logAWSMessageInvalid, topic, msg, invalid),
+		c.warn(logSNSUndeliverable, topic, msg, undeliverable),
+		c.warn(logAWSNoDeduplicationID, topic, msg, noDeduplicationID),
+	)
+}
+
+// warn logs risk about once a minute per topic, and returns its error under Strict. It does nothing if cause is nil.
+func (c *awsChecker) warn(risk logline.Risk, topic string, msg *message.Message, cause error) error {
+	if cause == nil {
+		return nil
+	}
+	key := [2]string{risk.Event, topic}
+	previous, _ := c.logged.Load(key)
+	if last, _ := previous.(time.Time); time.Since(last) >= time.Minute {
+		c.logged.Store(key, time.Now())
+		risk.Log(c.logger, watermill.LogFields{"topic": topic, "message_uuid": msg.UUID, "cause": cause.Error()})
+	}
+	return risk.Err(c.logger, watermill.LogFields{"cause": cause.Error()})
+}
+
+// checkSQS returns an error if SQS cannot store msg unchanged. The metadata keys in parameters are not attributes.
+func checkSQS(msg *message.Message, parameters ...string) error {
+	const limit = 10
+	attributes := len(msg.Metadata) + 1
+	for _, key := range append(parameters, "_watermill_message_uuid") { // the ID replaces an entry with this key
+		if _, found := msg.Metadata[key]; found {
+			attributes--
+		}
+	}
+	if attributes > limit {
+		return fmt.Errorf("the ID and the metadata, including the entries that the library adds, need %d attributes, but SQS allows %d; "+
+			"remove metadata, or set a Marshaler that packs it into one attribute", attributes, limit)
+	}
+	return checkTexts(msg, "SQS", SQSAllows)
+}
+
+// SQSAllows reports whether SQS allows r in a payload or an attribute.
+func SQSAllows(r rune) bool {
+	return r >= ' ' && r != 0xFFFE && r != 0xFFFF || r == '\t' || r == '\n' || r == '\r'
+}
+
+// checkTexts checks the parts of msg that the default marshaler sends as strings.
+func checkTexts(msg *message.Message, service string, allowed func(rune) bool) error {
+	if err := checkText(string(msg.Payload), service, allowed); err != nil {
+		return fmt.Errorf("the payload %w", err)
+	}
+	if err := checkText(msg.UUID, service, allowed); err != nil {
+		return fmt.Errorf("the message ID %w", err)
+	}
+	for key, value := range msg.Metadata {
+		if err := checkText(value, service, allowed); err != nil {
+			return fmt.Errorf("the metadata entry %q %w", key, err)
+		}
+	}
+	return nil
+}
+
+func checkText(text, service string, allowed func(rune) bool) error {
+	const fix = "encode it, for example as base64, or set a Marshaler that does"
+	if text == "" {
+		return fmt.Errorf("is empty, but %s requires at least 1 character; give it a value", service)
+	}
+	if !utf8.ValidString(text) {
+		return fmt.Errorf("is not valid UTF-8, which %s requires; %s", service, fix)
+	}
+	for i, r := range text {
+		if !allowed(r) {
+			return fmt.Errorf("has %U at byte %d, which %s does not allow; %s", r, i, service, fix)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package transport
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+)
+
+// disconnector closes the connections of a watermill-amqp subscriber.
+type disconnector struct {
+	subscriber message.Subscriber
+	current    func() introspect.AMQPConn
+	last       atomic.Pointer[introspect.AMQPConn] // the last connection that disconnect closed
+}
+
+// disconnectTimeout limits the wait for the broker to confirm that a connection is closed.
+const disconnectTimeout = time.Second
+
+// disconnect implements [Traits.Disconnect].
+func (d *disconnector) disconnect() {
+	conn := d.current()
+	if conn == nil || conn.IsClosed() {
+		return
+	}
+	d.last.Store(&conn)
+	_ = conn.CloseDeadline(time.Now().Add(disconnectTimeout)) // the socket is closed even after an error
+	// CloseDeadline returns immediately if another goroutine has begun to close the connection. Until
+	// that goroutine has finished, a nack can still reach the broker.
+	for deadline := time.Now().Add(3 * disconnectTimeout); !conn.IsClosed() && time.Now().Before(deadline); {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// awaitReconnect implements [Traits.AwaitReconnect].
+func (d *disconnector) awaitReconnect(timeout time.Duration) {
+	last := d.last.Load()
+	if last == nil {
+		return
+	}
+	for deadline := time.Now().Add(timeout); d.current() == *last && time.Now().Before(deadline); {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if s, ok := d.subscriber.(interface{ Closed() bool }); ok && s.Closed() {
+		d.disconnect()
+	}
+}

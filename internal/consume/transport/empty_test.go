@@ -1,0 +1,30 @@
+package transport_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+)
+
+// A11: a closing AMQP channel yields some empty messages at a time. One that comes again and again has been sent.
+func TestA11_EmptyMessageThatComesAgainAndAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for subscriber, few := range map[string]int{"amqp.Subscriber": 100, "own.Subscriber": 10} {
+			var c transport.EmptyCounter
+			for range 3 {
+				for range few {
+					assert.False(t, c.Sent(subscriber))
+				}
+				time.Sleep(2 * time.Minute)
+			}
+			for range few {
+				assert.False(t, c.Sent(subscriber))
+			}
+			assert.True(t, c.Sent(subscriber))
+		}
+	})
+}

@@ -1,0 +1,132 @@
+package transport
+
+import (
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+)
+
+// Decoder decodes a replayed message that the subscriber's marshaler had failed to decode. original
+// is the additional data that the subscriber saved with the payload, such as the AMQP headers.
+type Decoder func(payload []byte, original string) (*message.Message, error)
+
+// Handshake lets this library's subscribers send information to the router, even through wrappers.
+// It is stored in the context of Subscribe.
+type Handshake struct {
+	// OnInbox is called when an inboxstore.Subscriber subscribes. It tells the router which
+	// consumer's stored messages the subscription delivers, and for which topic ("" for all).
+	OnInbox func(consumer, topic string)
+	// InboxPlan is called by an inboxstore.Subscriber for each delivery; see [InboxPlanIn].
+	InboxPlan func() InboxPlan
+	// OnDecoder is called by a subscriber that can pass on messages that its marshaler fails to
+	// decode. The router keeps the Decoder for replaying them. OnDecoder reports whether the router
+	// wants to receive those messages.
+	OnDecoder func(Decoder) bool
+	// OnRescue is called by [OfferRescue].
+	OnRescue func() *Rescue
+	// OnSuspension is called by [OfferSuspension]. Its result, which may be nil, reports without
+	// blocking whether the handler's consumer is paused.
+	OnSuspension func() (paused func() bool)
+	// OnKeyOrder is called by [OfferKeyOrder].
+	OnKeyOrder func() KeyFunc
+	// OnHasOrderingKey is called by [HasOrderingKey].
+	OnHasOrderingKey func() bool
+	// OnRecordOrder is called by [OfferRecordOrder].
+	OnRecordOrder func(source string) RecordRules
+	// MeterProvider is returned by [MeterProviderIn].
+	MeterProvider metric.MeterProvider
+	// OnDefaultInFlight is called by [ReportDefaultInFlight].
+	OnDefaultInFlight func()
+	// OnPolicy is called by [PolicyIn].
+	OnPolicy func() *logline.Policy
+	// CannotRequeue is like [Traits.CannotRequeue], with the statements of the subscriber's outer wrappers.
+	CannotRequeue func() bool
+	// Interrupt is called by [InterruptIn].
+	Interrupt func() context.Context
+
+	pauses *pauses.Cache // see [SharePauses]
+}
+
+func cannotRequeue(ctx context.Context, inner *Traits) bool {
+	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
+	return inner.CannotRequeue() || h != nil && h.CannotRequeue != nil && h.CannotRequeue()
+}
+
+// PolicyIn returns the policy for the warnings about a subscription, or nil without a router.
+func PolicyIn(ctx context.Context) *logline.Policy {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnPolicy != nil {
+		return h.OnPolicy()
+	}
+	return nil
+}
+
+// MeterProviderIn returns the router's meter provider, or nil.
+func MeterProviderIn(ctx context.Context) metric.MeterProvider {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
+		return h.MeterProvider
+	}
+	return nil
+}
+
+// InterruptIn returns a context that is canceled when the router stops waiting for the subscription's
+// handlers. A subscriber must not add its own grace period after that. Without a router, the context is
+// never canceled.
+func InterruptIn(ctx context.Context) context.Context {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.Interrupt != nil {
+		return h.Interrupt()
+	}
+	return context.Background()
+}
+
+type handshakeKey struct{}
+
+// WithHandshake returns a copy of ctx that carries h, to be passed to Subscribe.
+func WithHandshake(ctx context.Context, h *Handshake) context.Context {
+	return context.WithValue(ctx, handshakeKey{}, h)
+}
+
+// ReportInbox tells the router, through the [Handshake] in ctx if there is one, that this
+// subscription reads the inbox table for consumer and topic. It returns ctx without the Handshake.
+func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
+		h.OnInbox(consumer, topic)
+	}
+	return WithHandshake(ctx, nil)
+}
+
+// InboxPlan has the handler's settings that an inboxstore.Subscriber must obey.
+type InboxPlan struct {
+	// StartsLate is set if a delivered message waits for the handler's in-flight limit. The handler's
+	// stages then call delivery.Stored.Start.
+	StartsLate bool
+	// TopicKey is delivery.Hold.TopicKey.
+	TopicKey string
+}
+
+// InboxPlanIn returns the function that reports the router's plan. Without a router, the plan is zero.
+func InboxPlanIn(ctx context.Context) func() InboxPlan {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.InboxPlan != nil {
+		return h.InboxPlan
+	}
+	return func() InboxPlan { return InboxPlan{} }
+}
+
+// OfferDecoder gives the router a function that decodes a message again on replay. If OfferDecoder
+// returns true, the subscriber must also deliver the messages that its marshaler cannot decode, so
+// that the router can dead-letter them. It returns false if ctx has no [Handshake].
+func OfferDecoder(ctx context.Context, d Decoder) bool {
+	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
+	return h != nil && h.OnDecoder(d)
+}
+
+// ReportDefaultInFlight tells the router that the application has not set the subscriber's in-flight
+// limit, so messages from the inbox need not count toward it.
+func ReportDefaultInFlight(ctx context.Context) {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnDefaultInFlight != nil {
+		h.OnDefaultInFlight()
+	}
+}

@@ -1,0 +1,23 @@
+package transport
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+)
+
+// SharePauses returns a context whose [Handshake] also offers the router's cache of pauses. ctx must
+// have a Handshake. Use the result only for a subscriber of the store that cache reads.
+func SharePauses(ctx context.Context, cache *pauses.Cache) context.Context {
+	h := *ctx.Value(handshakeKey{}).(*Handshake)
+	h.pauses = cache
+	return WithHandshake(ctx, &h)
+}
+
+// PausesIn returns the cache from [SharePauses], or nil.
+func PausesIn(ctx context.Context) *pauses.Cache {
+	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
+		return h.pauses
+	}
+	return nil
+}

@@ -1,0 +1,183 @@
+package transport
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
+)
+
+// Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
+// subscribers are the subscriber's wrappers and the subscriber itself, outermost first, as far as
+// they are known. attempts is the handler's limit of failed deliveries; the subscriber uses it to
+// report whether the broker would dead-letter a message first.
+func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Traits {
+	return InspectWith(public.Properties{}, topic, attempts, subscribers...)
+}
+
+// InspectWith is like [Inspect], with the properties that the application has configured.
+func InspectWith(config public.Properties, topic string, attempts int, subscribers ...message.Subscriber) Traits {
+	all, subscriptions := foreignLayers(subscribers)
+	layers := skipDecorators(topic, all)
+	t, depth := recognize(topic, layers)
+	t.PlainContext = t.PlainContext && len(layers) == len(all) // a decorator can add values
+	s := readStatement(config, topic, attempts, layers)
+	if t.Err = s.err; s.nack.value == public.NackDiscards {
+		t.warn(logNackDiscards)
+	}
+	if depth >= 0 && !t.NameOnly {
+		t.readSettings(layers[depth], depth, &s)
+	}
+	if t.isOutermost(layers, depth) {
+		depth = 0
+	}
+	if t.Name == "" && len(layers) > 0 {
+		t.Name = telemetry.TypeName(layers[max(s.ordering.depth, 0)])
+	}
+	if t.OneSubscription {
+		subscriptions = 0
+	}
+	if _, ok := find[interface{ InOrder() bool }](layers); ok { // as in package rabbitmq
+		t.HoldLimit = cmp.Or(t.HoldLimit, longHold)
+	}
+	t.setOrdering(s.ordering, depth, subscriptions)
+	t.setLimits(s, subscriptions)
+
+	t.Redelivered = IsMarkedRedelivered
+	if s, ok := find[interface{ Redelivered(*message.Message) bool }](layers); ok {
+		t.Redelivered = s.Redelivered
+	}
+	if s, ok := find[interface{ GiveBack(*message.Message) }](layers); ok {
+		t.Requeue = s.GiveBack
+	}
+	return t
+}
+
+// recognize returns the default traits of the outermost known subscriber and its depth, which is -1 if
+// there is none.
+func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) {
+	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
+		return Traits{Name: telemetry.TypeName(d.described()), Ordering: Unknown, Described: true, PlainContext: d.described() == layers[0]}, -1
+	}
+	names := make([]string, len(layers))
+	for i, layer := range layers {
+		names[i] = knownName(layer)
+	}
+	// A wrapper can forward the name of a subscriber that is hidden inside it. Any type can return
+	// that name, so it counts only as a wrapped subscriber.
+	for _, layer := range layers {
+		if s, ok := layer.(fmt.Stringer); ok {
+			names = append(names, s.String())
+		}
+	}
+	forwarded := len(names)
+	// A type that only shares its name with an ordered subscriber keeps that order, which is the safe side.
+	for _, layer := range layers {
+		if name := telemetry.TypeName(layer); known[name].Ordering == Ordered {
+			names = append(names, name)
+		}
+	}
+	t = Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
+	if depth = slices.IndexFunc(names, func(name string) bool { return known[name].Ordering != "" }); depth >= 0 {
+		name := names[depth]
+		t = known[name]
+		t.Name, t.OrderingReason, t.WrapsSQL = name, "the default for "+name, name == sqlName && depth > 0 && depth < forwarded
+		if (name == sqsName || name == snsName) && strings.HasSuffix(topic, ".fifo") {
+			t.MayOrder, t.Grouped = true, true
+		}
+		if t.NameOnly = depth >= len(layers); t.isOutermost(layers, depth) {
+			t.TrustEmpty, t.HoldLimit = name != amqpName, cmp.Or(t.HoldLimit, ShortHold)
+		}
+		if name == goChannelName {
+			t.InProcess = telemetry.Component(layers[0]) == name
+		}
+	}
+	if len(layers) > 0 {
+		outer := introspect.TransportName(layers[0])
+		t.PlainContext = isRabbitMQ(layers[0]) || outer == inboxName
+		t.WrapsSQL = t.WrapsSQL && !strings.HasPrefix(outer, "sql.")
+		t.MayWrapSQL = !t.PlainContext && !t.WrapsSQL && (depth < 0 || t.NameOnly)
+	}
+	return t, depth
+}
+
+// isOutermost reports whether the recognized subscriber is unwrapped, or its wrapper declares itself
+// equivalent by returning the subscriber's name.
+func (t *Traits) isOutermost(layers []message.Subscriber, depth int) bool {
+	if depth <= 0 || t.NameOnly {
+		return depth == 0
+	}
+	s, ok := layers[0].(fmt.Stringer)
+	return ok && s.String() == t.Name
+}
+
+func knownName(s message.Subscriber) string {
+	if n, ok := s.(named); ok {
+		return n.name
+	}
+	return introspect.TransportName(s)
+}
+
+// setOrdering applies a stated ordering and the effect of wrappers. depth is the result of recognize.
+func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int) {
+	brokerOrders := t.Ordering == Ordered // across all subscriptions
+	if s.value != 0 {
+		t.Ordering, t.OrderingReason, t.MayOrder, depth = Ordered, "stated by the subscriber", false, s.depth
+		if s.depth == configured {
+			t.OrderingReason = "SubscriberConfig.Transport"
+		}
+	}
+	switch s.value {
+	case public.Unordered:
+		t.Ordering, t.Grouped, brokerOrders = Unordered, false, false
+	case public.OrderedByTopic:
+		t.Flat = !t.Partitioned
+	case public.OrderedByGroup:
+		t.Flat, t.Grouped, brokerOrders = false, true, true
+	}
+	if s.method { // InOrder also tells whether deliveries are concurrent
+		t.OrderingReason, t.Concurrent = "the subscriber's in-flight limit", t.Ordering == Unordered
+	}
+	switch {
+	case subscriptions > 1 && !brokerOrders && (s.value != public.OrderedByTopic || !s.described):
+		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", t.Grouped
+	case depth > 0 && t.Ordering == Unordered:
+		t.Ordering, t.OrderingReason, t.MayOrder = Unknown, t.Name+" is unordered, but its wrapper may add an order", true
+		t.WrapsUnordered = t.NameOnly || s.value != 0
+	}
+}
+
+// setLimits applies the properties of s other than the ordering.
+func (t *Traits) setLimits(s statement, subscriptions int) {
+	if n := s.inFlight; n.value > 0 {
+		t.InFlight, t.DeclaresInFlight, t.WrapsInFlight = n.value, !t.Serial || n.method, n.depth > 0
+		if !n.method || s.ordering.value != 0 && !s.ordering.method {
+			t.Concurrent = n.value > 1
+		}
+	}
+	if subscriptions > 1 && !t.Serial {
+		t.InFlight, t.Concurrent = t.InFlight*subscriptions, true
+	}
+	if t.AckDeadline = max(s.deadline.value, 0); t.AckDeadline > 0 {
+		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), t.AckDeadline/2)
+	}
+	if t.Discards = s.nack.value == public.NackDiscards; s.nack.value == public.NackDeadLetters {
+		t.DeadLetters, t.WrapsDeadLetters = s.nack.depth <= 0, s.nack.depth > 0
+	}
+}
+
+// find returns the first subscriber in layers that implements I.
+func find[I any](layers []message.Subscriber) (found I, ok bool) {
+	for _, layer := range layers {
+		if found, ok = layer.(I); ok {
+			break
+		}
+	}
+	return found, ok
+}

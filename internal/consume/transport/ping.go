@@ -1,0 +1,68 @@
+package transport
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
+)
+
+// Pinger reports whether the broker of a subscriber or publisher is available.
+type Pinger interface {
+	Ping(ctx context.Context) error
+}
+
+// SubscriberPinger returns the outermost check of the broker's state, or nil if there is none. The
+// arguments are those of [InspectWith].
+func SubscriberPinger(config public.Properties, topic string, subscribers ...message.Subscriber) Pinger {
+	if config.Ping != nil {
+		return pingFunc(config.Ping)
+	}
+	layers, _ := foreignLayers(subscribers)
+	for i, layer := range layers {
+		if ping := propertiesOf(layer, topic).Ping; ping != nil {
+			return pingFunc(ping)
+		}
+		if pinger := firstPinger(layers[i : i+1]); pinger != nil {
+			return pinger
+		}
+	}
+	return nil
+}
+
+type pingFunc func(context.Context) error
+
+func (f pingFunc) Ping(ctx context.Context) error { return f(ctx) }
+
+// PublisherPinger is like [SubscriberPinger] for a publisher, which may be nil.
+func PublisherPinger(publisher message.Publisher) Pinger {
+	return firstPinger(unwrap.Layers(publisher))
+}
+
+func firstPinger[T any](layers []T) Pinger {
+	for _, layer := range layers {
+		switch layer := any(layer).(type) {
+		case Pinger:
+			return layer
+		case connection:
+			return connectionPinger{layer}
+		}
+	}
+	return nil
+}
+
+// connection matches the subscribers and publishers of watermill-amqp, which reconnect in the
+// background.
+type connection interface{ IsConnected() bool }
+
+type connectionPinger struct{ connection }
+
+func (p connectionPinger) Ping(context.Context) error {
+	if !p.IsConnected() {
+		return errors.New("not connected")
+	}
+	return nil
+}

@@ -1,0 +1,95 @@
+package transport
+
+import (
+	"cmp"
+	"database/sql"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	public "github.com/watermill-inbox/watermill-inbox/transport"
+)
+
+// This file applies the unexported settings of Watermill's subscribers, and chooses the safe side if
+// a setting is unreadable.
+
+// readSettings applies the settings of the recognized subscriber at the given depth. It adds the
+// properties that s does not state to s.
+func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statement) {
+	t.warn(unsafeSettings(subscriber)...)
+	switch deadline, err := introspect.AckDeadline(subscriber); {
+	case err != nil && s.deadline.value == 0:
+		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
+		t.warn(Unreadable(err, "The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
+	case s.deadline.value == 0:
+		s.deadline.value = deadline
+	case t.CancelsAtDeadline:
+		t.CancelsAfter = deadline
+	}
+	switch introspect.TransportName(subscriber) {
+	case amqpName:
+		t.readAMQP(subscriber, depth, s)
+	case sqlName:
+		t.readSQL(subscriber)
+	}
+}
+
+func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement) {
+	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil { // only advisories depend on these
+		t.TransientQueue, t.Competes = transient, competing
+	}
+	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
+	if err == nil && noRequeue && !hasExchange && s.nack.value != public.NackDeadLetters {
+		t.warn(logNoRequeue)
+	}
+	switch {
+	case s.nack.value != 0:
+	case err != nil:
+		s.nack.value = public.NackDiscards
+		t.warn(logUnknownAMQPVersion)
+	case noRequeue: // a policy on the server can set the exchange
+		s.nack.set(public.NackDeadLetters, depth)
+	}
+	if s.nack.value == public.NackRequeues || err == nil && !noRequeue {
+		return
+	}
+	current, err := introspect.AMQPConnection(subscriber)
+	if err != nil {
+		t.warn(Unreadable(err, "At shutdown, the router cannot requeue a message that it can neither store nor handle."))
+		return
+	}
+	d := &disconnector{subscriber: subscriber, current: current}
+	t.Disconnect, t.AwaitReconnect = d.disconnect, d.awaitReconnect
+}
+
+func (t *Traits) readSQL(subscriber message.Subscriber) {
+	var err error
+	if t.Isolation, err = introspect.SQLIsolation(subscriber); err != nil {
+		t.Isolation = sql.LevelSerializable
+		t.warn(Unreadable(err, "A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
+	}
+	if batches, err := introspect.SQLQueueFetchesBatches(subscriber); err != nil {
+		t.warn(logUnknownSQLVersion)
+	} else if batches {
+		t.warn(logBatchLoss)
+	}
+}
+
+func (t *Traits) warn(lines ...logline.Risk) {
+	for _, line := range lines {
+		if !slices.Contains(t.Warnings, line) {
+			t.Warnings = append(t.Warnings, line)
+		}
+	}
+}
+
+// Split returns the subscriber and the transform inside a
+// message.MessageTransformSubscriberDecorator. A result is nil if it cannot be read. Watermill's
+// router wraps each handler's subscriber in such a decorator.
+func Split(decorated message.Subscriber) (inner message.Subscriber, transform func(*message.Message)) {
+	inner, _ = introspect.Wrapped[message.Subscriber](decorated)
+	transform, _ = introspect.Wrapped[func(*message.Message)](decorated)
+	return inner, transform
+}

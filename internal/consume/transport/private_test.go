@@ -1,0 +1,69 @@
+package transport_test
+
+import (
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
+	"github.com/ThreeDotsLabs/watermill/message"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
+)
+
+// B6: what a subscriber's configuration leaves to the broker stays with the broker.
+func TestB6_BrokerThatTakesFailedMessagesAway(t *testing.T) {
+	limit := func(n any) amqp.Table { return amqp.Table{"x-delivery-limit": n, "x-dead-letter-exchange": ""} }
+	for _, test := range []struct {
+		noRequeue bool
+		arguments amqp.Table
+		want      bool
+	}{
+		{false, nil, false}, {true, nil, true}, {false, limit(int64(20)), false}, {false, limit(int32(3)), true}, {false, limit(uint8(3)), true},
+		{false, limit("3"), false}, {false, amqp.Table{"x-delivery-limit": 3}, false},
+	} {
+		cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
+		cfg.Consume.NoRequeueOnNack, cfg.Queue.Arguments = test.noRequeue, test.arguments
+		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, watermill.NopLogger{})
+		require.NoError(t, err)
+		assert.Equal(t, test.want, deadLetters(s), "%+v", test)
+		assert.Equal(t, test.want, deadLetters(s.WithInFlight(1)), "%+v", test)
+	}
+	assert.False(t, deadLetters(nil))
+
+	for _, noRequeue := range []bool{false, true} {
+		cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
+		cfg.Consume.NoRequeueOnNack = noRequeue
+		theirs, err := wmamqp.NewSubscriberWithConnection(cfg, watermill.NopLogger{}, &wmamqp.ConnectionWrapper{})
+		require.NoError(t, err)
+		assert.Equal(t, noRequeue, deadLetters(theirs))
+		wrapped := transport.Inspect("orders", 5, struct{ message.Subscriber }{theirs})
+		assert.Equal(t, []bool{false, noRequeue, noRequeue}, []bool{wrapped.DeadLetters, wrapped.WrapsDeadLetters, len(wrapped.Warnings) == 1})
+		assert.Equal(t, noRequeue, deadLetters(parallel(t, theirs, 4)))
+	}
+}
+
+func deadLetters(s message.Subscriber) bool { return transport.Inspect("orders", 5, s).DeadLetters }
+
+func parallel(t *testing.T, s message.Subscriber, n int) message.Subscriber {
+	merged, err := transport.Parallel(s, n)
+	require.NoError(t, err)
+	return merged
+}
+
+// A16: a wrapper can add the messages of other subscribers, with their transactions and partitions.
+func TestA16_WrappedSubscriberHasNoPlainContexts(t *testing.T) {
+	cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
+	ours, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, watermill.NopLogger{})
+	require.NoError(t, err)
+	theirs, err := wmamqp.NewSubscriberWithConnection(cfg, watermill.NopLogger{}, &wmamqp.ConnectionWrapper{})
+	require.NoError(t, err)
+	for _, s := range []message.Subscriber{ours, theirs} {
+		assert.True(t, transport.Inspect("orders", 1, s).PlainContext)
+		assert.False(t, transport.Inspect("orders", 1, struct{ message.Subscriber }{s}).PlainContext)
+	}
+	assert.False(t, transport.Inspect("orders", 1, transport.Named("amqp.Subscriber")).PlainContext)
+}

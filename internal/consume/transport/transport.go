@@ -1,0 +1,166 @@
+// Package transport derives how a subscriber behaves from its stated properties, or else from its type
+// and private settings. It also provides subscriber wrappers.
+package transport
+
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+)
+
+// Ordering describes whether a subscriber delivers messages in order.
+type Ordering string
+
+// An Ordered subscriber can still deliver several partitions concurrently.
+const (
+	Unknown   Ordering = "unknown"
+	Ordered   Ordering = "ordered"
+	Unordered Ordering = "unordered"
+)
+
+// Traits describe a subscriber.
+type Traits struct {
+	// Name is the type of the subscriber inside all wrappers, as far as it is known. It is safe to
+	// log.
+	Name           string
+	Ordering       Ordering
+	OrderingReason string
+	// NameOnly is set if only a name shows the type.
+	NameOnly bool
+	// WrapsUnordered is set if a wrapper hides a subscriber that is unordered by its statement or its name.
+	WrapsUnordered bool
+	// MayOrder is set if the subscriber is not known to deliver in order but might, as with an SQS
+	// FIFO queue or an unrecognized subscriber.
+	MayOrder bool
+	// HoldLimit is how long a delivery may stay unacknowledged, or 0 if that is unknown.
+	HoldLimit time.Duration
+	// AckDeadline is how long the subscriber or its broker waits for an ack, or 0 if that is unknown.
+	AckDeadline time.Duration
+	// CancelsAtDeadline is set if the subscriber cancels a message's context when its ack is
+	// overdue, although that context has no deadline.
+	CancelsAtDeadline bool
+	// CancelsAfter is the subscriber's own timeout for that, if AckDeadline is stated.
+	CancelsAfter time.Duration
+	// Partitioned is set if the subscriber has one message in flight per partition.
+	Partitioned bool
+	// Records is set if the subscriber reads a partitioned log and orders by key; see [OfferRecordOrder].
+	Records bool
+	// Described is set if the subscriber embeds [Described].
+	Described bool
+	// Grouped is set if the broker keeps the order of each message group across concurrent deliveries.
+	Grouped bool
+	// OneSubscription is set if several subscriptions to a topic disturb each other, so that [Parallel] opens only one.
+	OneSubscription bool
+	// Flat is set if a topic is known to be a single sequence, without partitions or message groups.
+	Flat bool
+	// InFlight is the number of concurrent deliveries, or 0 if that is unknown.
+	InFlight int
+	// DeclaresInFlight is set if the InFlight value is stated, and not inferred.
+	DeclaresInFlight bool
+	// WrapsInFlight is set if the InFlight value comes from a subscriber inside an application's
+	// wrapper. [Parallel] cannot change that subscriber's setting.
+	WrapsInFlight bool
+	// Concurrent is set if the subscriber is known to deliver several messages at a time.
+	Concurrent bool
+	// Serial is set if only one subscription to a topic delivers at a time, as with watermill-sql.
+	// Subscribing several times then adds no concurrency.
+	Serial bool
+	// WrapsSQL is set for an application's wrapper around a watermill-sql subscriber. MayWrapSQL is set
+	// for an unrecognized subscriber, whose messages must show whether it is such a wrapper.
+	WrapsSQL, MayWrapSQL bool
+	// Isolation is the level of a watermill-sql subscriber's transactions, or LevelDefault if it is unknown.
+	Isolation sql.IsolationLevel
+	// PlainContext is set for an unwrapped subscriber of this library or of watermill-amqp. Neither watermill-sql nor
+	// watermill-kafka has created its contexts, so the router need not search them in each delivery.
+	PlainContext bool
+	// InProcess is set for an unwrapped Watermill GoChannel, which cannot redeliver after a crash.
+	InProcess bool
+	// Inbox is set if the subscriber delivers the stored messages of an inbox.
+	Inbox bool
+	// DeadLetters is set if the subscriber is configured so that the broker dead-letters failed
+	// messages. WrapsDeadLetters is set instead if such a subscriber was found inside an
+	// application's wrapper. The wrapper might not use that subscriber, so the router does not rely
+	// on the broker's dead-lettering in that case.
+	DeadLetters, WrapsDeadLetters bool
+	// Discards is set if a nack may lose the message.
+	Discards bool
+	// TrustEmpty is set if empty messages from the subscriber are known to be real. It is false for
+	// watermill-amqp, which emits spurious ones while its channel closes. See [EmptyCounter].
+	TrustEmpty bool
+	// Redelivered reports whether the broker has delivered the message before.
+	Redelivered func(*message.Message) bool
+	// Requeue nacks a message so that the broker redelivers it instead of dead-lettering it. It is
+	// nil if the subscriber has no special method for that.
+	Requeue func(*message.Message)
+	// Disconnect closes the connection of a watermill-amqp subscriber that cannot requeue. The broker
+	// then requeues all unacked messages, and a later nack has no effect. It is nil for other subscribers.
+	Disconnect func()
+	// AwaitReconnect waits until the subscriber has reconnected after Disconnect. If the subscriber was
+	// closed meanwhile, it closes the new connection, which would otherwise stay open. It is nil if
+	// Disconnect is.
+	AwaitReconnect func(timeout time.Duration)
+	// TransientQueue is set if a watermill-amqp subscriber declares a queue that is not durable.
+	TransientQueue bool
+	// Competes is set if the subscriptions of a watermill-amqp subscriber receive messages concurrently.
+	Competes bool
+	// Warnings are the log lines about the subscriber's settings.
+	Warnings []logline.Risk
+	// Err reports invalid stated properties.
+	Err error
+}
+
+// Partition is like [introspect.Partition], for a message from this subscriber.
+func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
+	if t.PlainContext {
+		return 0, false
+	}
+	return introspect.Partition(ctx)
+}
+
+// NackRemoves reports whether a plain nack can remove a message from its queue.
+func (t *Traits) NackRemoves() bool { return t.DeadLetters || t.WrapsDeadLetters || t.Discards }
+
+// CannotRequeue reports whether every nack can remove a message from its queue.
+func (t *Traits) CannotRequeue() bool { return t.NackRemoves() && t.Requeue == nil }
+
+// These are the names that Watermill gives to subscribers, in every major version.
+const (
+	amqpName      = "amqp.Subscriber"
+	sqlName       = "sql.Subscriber"
+	sqsName       = "sqs.Subscriber"
+	snsName       = "sns.Subscriber"
+	goChannelName = "gochannel.GoChannel"
+	inboxName     = "inboxstore.Subscriber"
+)
+
+const (
+	longHold = 15 * time.Minute // RabbitMQ closes the channel if a delivery is unacked for 30 minutes
+	// ShortHold is a safe time to keep a delivery unacked. It is well below the default ack
+	// deadline of NATS, SQS and Redis Streams, and below Kafka's rebalance timeout.
+	ShortHold = 10 * time.Second
+	// TransactionHold is how long the router may keep a delivery unacked during a backoff if the
+	// subscriber keeps a database transaction open until the ack, as watermill-sql does.
+	TransactionHold = 5 * time.Second
+)
+
+// known holds the traits of Watermill's subscribers and of the inbox subscriber, by [introspect.TransportName].
+// A subscriber counts as Unordered if later messages can overtake a nacked message.
+var known = map[string]Traits{
+	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold, Partitioned: true, Grouped: true},
+	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true, Flat: true},
+	amqpName:                 {Ordering: Unordered, HoldLimit: longHold, InFlight: 1, Flat: true},
+	"googlecloud.Subscriber": {Ordering: Unordered, MayOrder: true, Grouped: true, OneSubscription: true},
+	"redisstream.Subscriber": {Ordering: Unordered, InFlight: 1, Flat: true},
+	"nats.Subscriber":        {Ordering: Unordered, CancelsAtDeadline: true, Flat: true},
+	"jetstream.Subscriber":   {Ordering: Unordered, CancelsAtDeadline: true, Flat: true},
+	"http.Subscriber":        {Ordering: Unordered},
+	sqsName:                  {Ordering: Unordered, InFlight: 1},
+	snsName:                  {Ordering: Unordered, InFlight: 1},
+	goChannelName:            {Ordering: Unordered},
+	inboxName:                {Ordering: Unordered, Inbox: true},
+}

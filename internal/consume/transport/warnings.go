@@ -1,0 +1,74 @@
+package transport
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+)
+
+var settingWarnings = map[introspect.Setting]logline.Risk{
+	introspect.AMQPNoConfirms:      logAMQPNoConfirms,
+	introspect.AMQPQuorumMarshaler: logAMQPQuorumMarshaler,
+	introspect.KafkaLeaderAcks:     logKafkaAcks,
+	introspect.KafkaNewestOffset:   logKafkaNewestOffset,
+	introspect.NATSCore:            logNATSCore,
+	introspect.NATSAutoAck:         logNATSAutoAck,
+	introspect.NATSReconnectLimit:  logNATSReconnectLimit,
+	introspect.RedisNoGroup:        logRedisNoGroup,
+}
+
+// PublisherWarnings returns a log line for each unsafe setting of publisher, or of a publisher that
+// it wraps. publisher may be nil.
+func PublisherWarnings(publisher message.Publisher) (warnings []logline.Risk) {
+	for _, layer := range unwrap.Layers(publisher) {
+		warnings = append(warnings, unsafeSettings(layer)...)
+	}
+	return warnings
+}
+
+// unsafeSettings returns the warnings about one of Watermill's publishers or subscribers.
+func unsafeSettings(component any) (warnings []logline.Risk) {
+	settings, errs := introspect.UnsafeSettings(component)
+	for _, setting := range settings {
+		warnings = append(warnings, settingWarnings[setting])
+	}
+	for _, err := range errs {
+		warnings = append(warnings, Unreadable(err, "This setting may be unsafe; compare it with docs/transports.md."))
+	}
+	return warnings
+}
+
+// Unreadable returns the warning about an error from package introspect, with its consequence.
+func Unreadable(err error, consequence string) logline.Risk {
+	line := logline.Unreadable
+	line.Detail = err.Error() + ". " + consequence
+	return line
+}
+
+// TopologyDiffers reports whether a watermill-amqp publisher uses an exchange and a RabbitMQ subscriber
+// does not, or the reverse. It ignores the publisher of package rabbitmq, which reports unroutable
+// messages. publisher may be nil.
+func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) (bool, error) {
+	publishers := unwrap.Layers(publisher)
+	layers, _ := foreignLayers(subscribers)
+	p := slices.IndexFunc(publishers, func(p message.Publisher) bool { return introspect.TransportName(p) == "amqp.Publisher" })
+	s := slices.IndexFunc(layers, isRabbitMQ)
+	if p < 0 || s < 0 {
+		return false, nil
+	}
+	published, errPublisher := introspect.AMQPUsesExchange(publishers[p])
+	consumed, errSubscriber := introspect.AMQPUsesExchange(layers[s])
+	err := cmp.Or(errPublisher, errSubscriber)
+	return err == nil && published != consumed, err
+}
+
+func isRabbitMQ(s message.Subscriber) bool {
+	name := introspect.TransportName(s)
+	return name == amqpName || strings.HasPrefix(name, "rabbitmq.")
+}

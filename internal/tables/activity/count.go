@@ -1,0 +1,113 @@
+// Package activity records what consumers and the outbox have done: message counts over time, and
+// the errors of each message's last attempts. Both need the tables of migration 3, and neither
+// affects the delivery of messages.
+package activity
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Kind is an index into [Counts].
+type Kind int
+
+// The kinds of events. In the outbox, they mean published, rejected and dead. Skipped duplicates,
+// broker outages, handlers without an inbox and messages that an operator gave up on are not
+// counted. Each failed immediate retry is counted. A message counts as processed only after its
+// handler has committed.
+const (
+	Processed Kind = iota
+	Failed
+	Dead
+	kinds
+)
+
+// Counts holds a number of events for each [Kind].
+type Counts [kinds]int64
+
+// Plus returns the sum of c and other.
+func (c Counts) Plus(other Counts) Counts {
+	for kind, n := range other {
+		c[kind] += n
+	}
+	return c
+}
+
+// maxNames limits the memory of a process whose consumer names come from external input.
+const maxNames = 2000
+
+// Count counts n events of a consumer, or of the outbox if name is empty. It does not block or read
+// the clock. It does nothing unless [Start] has been called for work, which may be nil.
+func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
+	found, ok := recorders.Load(work)
+	if !ok {
+		return
+	}
+	r := found.(*recorder)
+	if t := r.tallies.of(name); t != nil {
+		t[kind].Add(n)
+		r.schedule()
+	}
+}
+
+// WorkOf returns the unit of work of a store, or of the store that it wraps. It returns nil if
+// there is none.
+func WorkOf[T any](store T) *uow.UnitOfWork {
+	for _, layer := range unwrap.Layers(store) {
+		if s, ok := any(layer).(interface{ UnitOfWork() *uow.UnitOfWork }); ok {
+			return s.UnitOfWork()
+		}
+	}
+	return nil
+}
+
+func boxOf(name string) optional.Box {
+	if name == "" {
+		return optional.Outbox
+	}
+	return optional.Inbox
+}
+
+type tally [kinds]atomic.Int64
+
+// tallies holds the counters by name. The map is copied on write, so that counting takes no lock.
+type tallies struct {
+	mu     sync.Mutex
+	byName atomic.Pointer[map[string]*tally]
+}
+
+func (ts *tallies) all() map[string]*tally {
+	if all := ts.byName.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
+// of returns the counters of a name, or nil if there are too many names or the name is invalid. A
+// name that the database rejects would fail every write.
+func (ts *tallies) of(name string) *tally {
+	known := ts.all()
+	if t := known[name]; t != nil || len(known) >= maxNames || inbox.TextFault(name, inbox.MaxID) != "" {
+		return t
+	}
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	all := map[string]*tally{name: {}}
+	maps.Copy(all, ts.all()) // keeps the counters that a concurrent call has added
+	ts.byName.Store(&all)
+	return all[name]
+}
+
+// take returns the counts and resets them.
+func (t *tally) take() (c Counts) {
+	for kind := range c {
+		c[kind] = t[kind].Swap(0)
+	}
+	return c
+}

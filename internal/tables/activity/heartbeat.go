@@ -1,0 +1,150 @@
+package activity
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
+	firstHeartbeat = 5 * time.Second
+	pruneEvery     = 30 // heartbeats
+	// purgeLagPeriod is how often a router measures the purge lag that it reports.
+	purgeLagPeriod = 5 * time.Minute
+)
+
+// A Reporter writes the heartbeats of one router. They omit handlers without an inbox. Without
+// migration 6 or privileges on its table, the router still runs, even with Strict, and heartbeats
+// start once the table is available. The same applies to migration 8 and the reports.
+type Reporter struct {
+	Work   *uow.UnitOfWork
+	Logger watermill.LoggerAdapter
+	Name   string
+	// Started blocks until startup has ended, and reports whether it succeeded.
+	Started func(context.Context) bool
+	// Consumers returns the sorted names of the running consumers. It is not called concurrently.
+	Consumers func() []string
+	// PurgeLag may be nil.
+	PurgeLag func(context.Context) (time.Duration, error)
+	// Forwards is true if the router runs an outbox forwarder.
+	Forwards bool
+
+	standalone bool
+}
+
+// Start writes heartbeats until stop is called. stop does not wait for a database that hangs. The last
+// heartbeat is left to expire, so that a quick restart is not reported.
+func (r Reporter) Start() (stop func()) {
+	if sqlrun.New(r.Work, heartbeatFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	var lag atomic.Int64
+	running.Go(func() { r.run(ctx, &lag) })
+	if r.PurgeLag != nil {
+		running.Go(func() { r.measurePurgeLag(ctx, &lag) })
+	}
+	return func() {
+		cancel()
+		within(stopGrace, func() error { running.Wait(); return nil })
+	}
+}
+
+func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
+	if !r.Started(ctx) {
+		return
+	}
+	table, warned := NewRouters(r.Work), false
+	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
+	h.Host, _ = os.Hostname() // the host is only displayed
+	var saved *Report         // the stored report of h.ID
+	var written time.Time
+	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n++ {
+		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
+		if consumers := r.Consumers(); h.ID == "" || !slices.Equal(consumers, h.Consumers) {
+			h.ID, h.Consumers, saved = rand.Text(), consumers, nil
+		}
+		if time.Since(written) > Expiry-period {
+			saved = nil // a peer may delete the report together with the expired heartbeat
+		}
+		h.PurgeLag = time.Duration(lag.Load())
+		next, began, done := h, time.Now(), new(progress)
+		if report := (&Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}); !report.equal(saved) {
+			next.Report = report
+		}
+		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.write(ctx, next, n%pruneEvery == 0, done) })
+		if err == nil {
+			written = began
+		}
+		if err == nil && done.reported.Load() {
+			saved = next.Report
+		}
+		if err == nil || ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
+			wait = period
+			continue
+		}
+		// A timeout is retried immediately, because busy handlers may free a connection only briefly.
+		wait = max(0, period-time.Since(began))
+		if done.sent.Load() {
+			h.ID = "" // a transaction on a half-open connection may still lock the row
+		}
+		if !warned {
+			warned = true
+			logHeartbeatFailed.Log(r.Logger, watermill.LogFields{"err": err.Error()})
+		}
+	}
+}
+
+// measurePurgeLag has a separate goroutine, so that a slow query does not delay a heartbeat.
+func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
+	for timeutil.Sleep(ctx, purgeLagPeriod) {
+		// After an error, the last value remains.
+		_ = withDeadline(ctx, period, func(ctx context.Context) error {
+			measured, err := r.PurgeLag(ctx)
+			if err == nil {
+				lag.Store(int64(measured))
+			}
+			return err
+		})
+	}
+}
+
+// withDeadline calls fn with a timeout. It abandons fn if the driver ignores the cancellation.
+func withDeadline(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var err error
+	if !within(timeout+stopGrace, func() error { err = fn(ctx); return nil }) {
+		return context.DeadlineExceeded
+	}
+	return err
+}
+
+// libraryVersion returns the version of this module in the running program, or "" if it is unknown.
+func libraryVersion() string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, module := range append(info.Deps, &info.Main) {
+			if module.Path == "github.com/watermill-inbox/watermill-inbox" {
+				if module.Replace != nil {
+					return module.Replace.Version
+				}
+				return module.Version
+			}
+		}
+	}
+	return ""
+}

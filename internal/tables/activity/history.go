@@ -1,0 +1,178 @@
+package activity
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// maxAttempts is the number of errors that are kept per message.
+	maxAttempts = 10
+	// countsRetention is how long counts are kept. Each consumer's last active hour is never purged.
+	countsRetention = 7 * 24 * time.Hour
+	// defaultErrorRetention applies to errors if dead messages are kept indefinitely. Otherwise they
+	// are purged after Retention.Dead.
+	defaultErrorRetention = 30 * 24 * time.Hour
+	// recordBackoff is how long no errors are recorded after a failed write, so that a missing or
+	// locked table does not slow down every failure.
+	recordBackoff = 2 * time.Second
+)
+
+// History stores the errors of failed attempts in one box, and purges that box's errors and counts.
+type History struct {
+	box              optional.Box
+	attempts, counts *optional.Feature
+	purgeSQL         *sqlrun.Runner
+	pace             *purge.Pace
+	failedAt         atomic.Pointer[time.Time]
+
+	beforeRecord string // the statement that precedes a write
+	// The statements of purge.sql, or [sqlrun.Skip] if the dialect lacks them.
+	deleteAttempts, deleteCounts string
+}
+
+// NewHistory returns the history of box. It does not query the database.
+func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
+	attempts, purgeSQL := optional.New(work, "attempts.sql"), sqlrun.New(work, purge.File)
+	return &History{
+		box: box, attempts: attempts, counts: optional.New(work, countsFile), purgeSQL: purgeSQL, pace: purge.NewPace(work),
+		beforeRecord:   attempts.Choose("before_record"),
+		deleteAttempts: purgeSQL.Choose("delete_attempts"), deleteCounts: purgeSQL.Choose("delete_counts"),
+	}
+}
+
+// Failure is a failed attempt of an inbox message.
+type Failure struct {
+	Consumer, MessageID, Tenant, Error string
+	Number                             int
+}
+
+// RecordFailure adds f in the transaction of ctx, and reports whether it did. If wanted is not nil,
+// it must return true first. RecordFailure returns an error only if the transaction is lost.
+func (h *History) RecordFailure(ctx context.Context, f Failure, wanted func(context.Context, optional.Tx) (bool, error)) (added bool, err error) {
+	ok, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		if added = wanted == nil; !added {
+			if added, err = wanted(ctx, tx); err != nil || !added {
+				return err
+			}
+		}
+		return h.add(ctx, tx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
+	})
+	return ok && added, err
+}
+
+// RecordRejections adds the last errors of outbox rows that the transaction of ctx has rejected. It
+// returns an error only if the transaction is lost.
+func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
+	_, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) error {
+		return h.add(ctx, tx, "record_rejections", sqlrun.JSON(seqs))
+	})
+	return err
+}
+
+// record calls fn in a savepoint and reports whether it succeeded. It hides the error unless the
+// database has rolled back the whole transaction, as MySQL does after a deadlock.
+func (h *History) record(ctx context.Context, fn func(context.Context, optional.Tx) error) (bool, error) {
+	if at := h.failedAt.Load(); at != nil && time.Since(*at) < recordBackoff {
+		return false, nil
+	}
+	err := h.attempts.Do(ctx, fn)
+	// A serialization failure on PostgreSQL affects only this transaction, so it needs no backoff.
+	if err != nil && ctx.Err() == nil && dialect.Postgres.Classify(err) != dialect.Retryable {
+		now := time.Now()
+		h.failedAt.Store(&now)
+	}
+	if errors.Is(err, uow.ErrRollbackOnly) {
+		return false, err
+	}
+	return err == nil, nil
+}
+
+// add runs a statement that adds entries, and deletes the entries that exceed the limit.
+func (h *History) add(ctx context.Context, tx optional.Tx, statement string, args ...any) error {
+	if _, err := tx.Exec(ctx, h.beforeRecord); err != nil {
+		return err
+	}
+	type message struct {
+		Name string `json:"name"`
+		ID   string `json:"id"`
+	}
+	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxAttempts), func(scan sqlrun.Scan) (m message, err error) {
+		err = scan(&m.Name, &m.ID)
+		return m, err
+	})
+	if err != nil || len(full) == 0 {
+		return err
+	}
+	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(full), maxAttempts)
+	return err
+}
+
+// Attempts returns the errors of a message, newest first. field describes name in errors.
+func (h *History) Attempts(ctx context.Context, field, name, messageID string) ([]inbox.Attempt, error) {
+	for _, arg := range [][2]string{{field, name}, {"message ID", messageID}} {
+		if arg[1] == "" {
+			return nil, fmt.Errorf("the %s is empty; pass the %s and the ID of the message", arg[0], field)
+		}
+		if fault := inbox.TextFault(arg[1], inbox.MaxID); fault != "" {
+			return nil, fmt.Errorf("the %s %s", arg[0], fault)
+		}
+	}
+	return optional.Query(ctx, h.attempts, "read", []any{string(h.box), name, messageID, maxAttempts}, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
+		var at storage.Time
+		err = scan(&a.Number, &at, &a.Error)
+		a.At = at.UTC()
+		return a, err
+	})
+}
+
+// Purge deletes all expired counts and errors, in transactions of at most chunk rows. dead is the
+// retention of dead messages. A missing table is not an error.
+func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) error {
+	if dead <= 0 {
+		dead = defaultErrorRetention
+	}
+	ctx = uow.Detach(ctx)
+	errs := []error{
+		h.purge(ctx, h.attempts, dead, chunk, h.deleteAttempts),
+		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 1),
+	}
+	if h.deleteCounts != sqlrun.Skip { // it deletes the counts per minute and per hour separately
+		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 60))
+	}
+	return errors.Join(errs...)
+}
+
+// purge runs a statement of purge.sql, or else the feature's statement "purge", until a chunk is
+// short.
+func (h *History) purge(ctx context.Context, feature *optional.Feature, age time.Duration, limit int, statement string, args ...any) (err error) {
+	c := &purge.Chunk{Age: age, Limit: limit}
+	chunk := func() bool {
+		var deleted int64
+		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			if statement != sqlrun.Skip {
+				deleted, err = c.Delete(ctx, h.purgeSQL, statement, append([]any{string(h.box)}, args...)...)
+			} else {
+				deleted, err = tx.Exec(ctx, "purge", string(h.box), age.Microseconds(), limit)
+			}
+			return err
+		}, uow.At(sql.LevelReadCommitted))
+		return err == nil && deleted > 0 && deleted >= int64(limit)
+	}
+	for h.pace.Do(ctx, chunk) {
+		c.From = c.Next
+	}
+	return optional.IgnoreUnsupported(err)
+}

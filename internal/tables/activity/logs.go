@@ -1,0 +1,18 @@
+package activity
+
+import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+
+// The counts are those of the console's overview.
+var logNotRecorded = logline.Info{
+	Event:   "activity_not_recorded",
+	Message: "WARNING: activity counts could not be saved",
+	Detail:  "Messages are not affected. The counts are kept and the write is retried. This line is logged only once.",
+	Remedy:  "Check the database if the console shows no recent activity.",
+}
+
+var logHeartbeatFailed = logline.Info{
+	Event:   "heartbeat_not_saved",
+	Message: "WARNING: router heartbeat could not be saved",
+	Detail:  "Messages are not affected, and the write is retried. This line is logged only once.",
+	Remedy:  "Check the database and the connection pool if the console shows no live process.",
+}

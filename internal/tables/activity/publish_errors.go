@@ -1,0 +1,133 @@
+package activity
+
+import (
+	"context"
+	"database/sql"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const publishErrorsFile = "outbox_errors.sql"
+
+// A PublishError is a failed attempt to publish an outbox row that did not count as a rejection.
+type PublishError struct {
+	Seq     int64  `json:"seq"`
+	Attempt int    `json:"attempt"`
+	Error   string `json:"error"`
+}
+
+// PublishErrors stores the last [PublishError] of each outbox row. An error is obsolete once its row
+// is published, rejected or deleted.
+type PublishErrors struct {
+	feature *optional.Feature
+	sweeper optional.Sweeper
+}
+
+// NewPublishErrors returns the table in the database of work. It does not query the database.
+func NewPublishErrors(work *uow.UnitOfWork) *PublishErrors {
+	return &PublishErrors{feature: optional.New(work, publishErrorsFile)}
+}
+
+// Record stores errors. They must be in sequence order, so that concurrent writers cannot deadlock.
+func (p *PublishErrors) Record(ctx context.Context, errs []PublishError) error {
+	return storage.RetryEscaped(func(text func(string) string) error {
+		errs := slices.Clone(errs)
+		for i := range errs {
+			errs[i].Error = text(errs[i].Error)
+		}
+		return p.exec(ctx, "record", errs)
+	})
+}
+
+// Forget deletes the obsolete errors among those of the given rows. A missing table is not an error.
+func (p *PublishErrors) Forget(ctx context.Context, seqs []int64) error {
+	if len(seqs) == 0 {
+		return nil
+	}
+	return optional.IgnoreUnsupported(p.exec(ctx, "purge", seqs))
+}
+
+// ForgetObsolete deletes all obsolete errors, including those of rows that were discarded or got a new
+// number. Unlike Purge, it uses the transaction of ctx. A missing table is not an error.
+func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
+	const page = 1000
+	for after := int64(0); ; {
+		var obsolete []int64
+		seqs, err := optional.Query(ctx, p.feature, "sweep", []any{after, page}, func(scan sqlrun.Scan) (seq int64, err error) {
+			var gone bool
+			if err = scan(&seq, &gone); gone {
+				obsolete = append(obsolete, seq)
+			}
+			return seq, err
+		})
+		if err == nil {
+			err = p.Forget(ctx, obsolete)
+		}
+		if err != nil || len(seqs) < page {
+			return optional.IgnoreUnsupported(err)
+		}
+		after = seqs[page-1]
+	}
+}
+
+func (p *PublishErrors) exec(ctx context.Context, statement string, values any) error {
+	return p.feature.Exec(ctx, statement, []any{sqlrun.JSON(values)}, uow.At(sql.LevelReadCommitted))
+}
+
+// Purge deletes obsolete errors; see [optional.Sweeper.Sweep].
+func (p *PublishErrors) Purge(ctx context.Context, chunk int, last bool) error {
+	return p.sweeper.Sweep(ctx, p.feature, chunk, last)
+}
+
+// AddTo returns found with the failing rows that keep selects. keep also receives the database's
+// time. AddTo examines up to limit errors. A missing table is not an error.
+func (p *PublishErrors) AddTo(ctx context.Context, found inbox.Failures, limit int, keep func(f fingerprint.Failure, now time.Time) bool) (inbox.Failures, error) {
+	var now storage.Time
+	var examined int
+	failures, err := optional.Peek(ctx, p.feature, "read", []any{limit}, func(scan sqlrun.Scan) (f fingerprint.Failure, err error) {
+		var first, last storage.Time
+		err = scan(&f.Seq, &f.Topic, &f.MessageID, &f.Error, &first, &last, &now, &examined)
+		f.First, f.Last = first.UTC(), last.UTC()
+		return f, err
+	})
+	if err != nil {
+		return found, optional.IgnoreUnsupported(err)
+	}
+	var groups fingerprint.Groups
+	for _, f := range failures {
+		if keep(f, now.UTC()) {
+			groups.Add(f)
+		}
+	}
+	added := inbox.Failures{MoreFailing: examined >= limit}
+	found.Groups = slices.Clone(found.Groups)
+	for _, g := range groups.All() {
+		g.Uncounted = g.Failing
+		same := func(other inbox.FailureGroup) bool { return other.Topic == g.Topic && other.Error == g.Error }
+		if i := slices.IndexFunc(found.Groups, same); i >= 0 {
+			found.Groups[i] = merged(found.Groups[i], g)
+		} else {
+			added.Groups = append(added.Groups, g)
+		}
+	}
+	return fingerprint.Join(found, added), nil
+}
+
+// merged combines two groups that have the same topic and error.
+func merged(a, b inbox.FailureGroup) inbox.FailureGroup {
+	if b.Last.After(a.Last) {
+		a, b = b, a
+	}
+	a.Dead, a.Failing, a.Uncounted = a.Dead+b.Dead, a.Failing+b.Failing, a.Uncounted+b.Uncounted
+	if b.First.Before(a.First) {
+		a.First = b.First
+	}
+	return a
+}

@@ -1,0 +1,178 @@
+package activity
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// period is the time from a count until it is written, and the timeout of that write.
+	period = 10 * time.Second
+	// stopGrace is how long shutdown waits for a canceled write. Some drivers ignore cancellation
+	// while the server does not respond.
+	stopGrace = 250 * time.Millisecond
+)
+
+// StopTimeout limits the write at shutdown. Tests raise it before they start, so that a slow machine
+// does not lose counts.
+var StopTimeout = time.Second
+
+var (
+	recorders sync.Map   // *uow.UnitOfWork to *recorder, between Start and the last stop
+	lifecycle sync.Mutex // guards changes of recorders, and the fields of recorder that say so
+)
+
+// A recorder writes the counts of one unit of work. It has no goroutine between writes.
+type recorder struct {
+	work      *uow.UnitOfWork
+	table     *Table
+	tallies   tallies
+	timeouts  timeouts
+	scheduled atomic.Bool
+	ticks     sync.WaitGroup
+	ctx       context.Context // canceled by the last stop
+	cancel    context.CancelFunc
+
+	writing chan struct{}       // a semaphore that guards unsaved
+	unsaved map[string]snapshot // counts whose write has not succeeded
+
+	// Guarded by lifecycle.
+	users      int
+	timer      *time.Timer
+	logger     watermill.LoggerAdapter
+	warned     bool
+	stopFailed time.Time
+}
+
+// snapshot holds the counts of one name, and when the latest of them were taken from its tally.
+type snapshot struct {
+	counts Counts
+	at     time.Time
+}
+
+// Start records the counts of work until stop is called. Calls for the same unit of work share
+// their writes. logger may be nil; the first other one receives the warning about a failed write.
+//
+// stop writes the remaining counts. It returns within about a second, even if the database hangs.
+func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
+	if sqlrun.New(work, countsFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
+		return func() {}
+	}
+	lifecycle.Lock()
+	defer lifecycle.Unlock()
+	found, _ := recorders.Load(work)
+	r, _ := found.(*recorder)
+	if r == nil {
+		r = &recorder{work: work, table: NewTable(work), writing: make(chan struct{}, 1), unsaved: map[string]snapshot{}}
+		r.ctx, r.cancel = context.WithCancel(context.Background())
+		recorders.Store(work, r)
+	}
+	if r.users++; r.logger == nil {
+		r.logger = logger
+	}
+	return sync.OnceFunc(r.stop)
+}
+
+// Accompany calls [Start], and makes *stop also end that recording.
+func Accompany(work *uow.UnitOfWork, stop *func()) {
+	other, own := *stop, Start(work, nil)
+	*stop = func() { other(); own() }
+}
+
+// schedule arranges the next write, unless one is already scheduled.
+func (r *recorder) schedule() {
+	if r.scheduled.Load() || r.scheduled.Swap(true) {
+		return
+	}
+	lifecycle.Lock()
+	defer lifecycle.Unlock()
+	if r.users > 0 {
+		r.ticks.Add(1)
+		r.timer = time.AfterFunc(period, r.tick)
+	}
+}
+
+func (r *recorder) tick() {
+	defer r.ticks.Done()
+	r.scheduled.Store(false)
+	err := r.flush(period)
+	if err == nil || r.ctx.Err() != nil {
+		return
+	}
+	r.schedule()
+	lifecycle.Lock()
+	logger, warn := r.logger, r.logger != nil && !r.warned
+	r.warned = r.warned || warn
+	lifecycle.Unlock()
+	if warn {
+		logNotRecorded.Log(logger, watermill.LogFields{"err": err.Error()})
+	}
+}
+
+// flush writes the counts, if there are any. It keeps them after an error. It drops them if the
+// table is unavailable, because they would otherwise appear as a spike after the migration.
+func (r *recorder) flush(timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(r.ctx, timeout)
+	defer cancel()
+	select {
+	case r.writing <- struct{}{}:
+		defer func() { <-r.writing }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for name, t := range r.tallies.all() {
+		if counts := t.take(); counts != (Counts{}) {
+			r.unsaved[name] = snapshot{counts.Plus(r.unsaved[name].counts), time.Now()}
+		}
+	}
+	if len(r.unsaved) == 0 {
+		return nil
+	}
+	if err := r.table.add(ctx, r.unsaved); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	clear(r.unsaved)
+	return nil
+}
+
+func (r *recorder) stop() {
+	lifecycle.Lock()
+	r.users--
+	last := r.users == 0
+	if last {
+		recorders.Delete(r.work)
+		if r.timer != nil && r.timer.Stop() {
+			r.ticks.Done()
+		}
+	}
+	// A router stops several users in turn. Only the first waits for a database that hangs.
+	write := time.Since(r.stopFailed) > period
+	lifecycle.Unlock()
+
+	if write && !within(StopTimeout+stopGrace, func() error { return r.flush(StopTimeout) }) {
+		lifecycle.Lock()
+		r.stopFailed = time.Now()
+		lifecycle.Unlock()
+	}
+	if last {
+		r.cancel()
+		within(stopGrace, func() error { r.ticks.Wait(); return nil })
+	}
+}
+
+// within reports whether fn returns nil before the timeout.
+func within(timeout time.Duration, fn func() error) bool {
+	var err error
+	done := make(chan struct{})
+	go func() { defer close(done); err = fn() }()
+	return !timeutil.Sleep(context.Background(), timeout, done) && err == nil
+}

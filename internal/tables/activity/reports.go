@@ -1,0 +1,100 @@
+package activity
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+const (
+	reportsFile = "reports.sql"
+
+	// reportsRecheck is how long a missing table of reports is remembered, because checking takes statements.
+	reportsRecheck = time.Minute
+)
+
+// A Report accompanies a heartbeat. It is written only when it changes, so it adds no statement to
+// an idle router.
+type Report struct {
+	Forwards   bool     // the process runs an outbox forwarder
+	Standalone bool     // the heartbeat is that of a forwarder without a router
+	Timeouts   []string // the consumers whose deliveries keep timing out before their handler, sorted
+}
+
+func (r *Report) equal(other *Report) bool {
+	return other != nil && r.Forwards == other.Forwards && r.Standalone == other.Standalone && slices.Equal(r.Timeouts, other.Timeouts)
+}
+
+// Forwards reports whether the process is known to run an outbox forwarder.
+func (h Heartbeat) Forwards() bool { return h.Report != nil && h.Report.Forwards }
+
+// Standalone reports whether the heartbeat is that of a forwarder without a router.
+func (h Heartbeat) Standalone() bool { return h.Report != nil && h.Report.Standalone }
+
+// LacksReports reports whether the table of reports was recently unavailable.
+func (r *Routers) LacksReports() bool {
+	at := r.reportsMissing.Load()
+	return at != nil && time.Since(*at) < reportsRecheck
+}
+
+// withReports calls fn unless the table of reports was recently unavailable.
+func (r *Routers) withReports(fn func() error) error {
+	if r.LacksReports() {
+		return errors.ErrUnsupported
+	}
+	err := fn()
+	if now := time.Now(); errors.Is(err, errors.ErrUnsupported) {
+		r.reportsMissing.Store(&now)
+	}
+	return err
+}
+
+// ReadWithReports is like [Routers.Read], and adds the reports if their table is available.
+func (r *Routers) ReadWithReports(ctx context.Context) (all []Heartbeat, err error) {
+	err = r.withReports(func() (err error) {
+		all, err = optional.Peek(ctx, r.reports, "read", []any{routersRead}, scanReported)
+		return err
+	})
+	if errors.Is(err, errors.ErrUnsupported) {
+		return r.Read(ctx)
+	}
+	return all, err
+}
+
+func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
+	var forwards, standalone sql.NullBool
+	var timeouts sql.NullString
+	h, err := scanHeartbeat(scan, &forwards, &standalone, &timeouts)
+	if err != nil || !timeouts.Valid {
+		return h, err
+	}
+	h.Report = &Report{Forwards: forwards.Bool, Standalone: standalone.Bool}
+	return h, json.Unmarshal([]byte(timeouts.String), &h.Report.Timeouts)
+}
+
+// writeReport stores the report of h in the transaction of ctx.
+func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
+	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...))
+	return r.withReports(func() error {
+		return r.reports.Exec(ctx, "write", []any{h.ID, h.Report.Forwards, h.Report.Standalone, timeouts})
+	})
+}
+
+// deleteOrphans deletes the reports without a heartbeat, including those that an earlier release left.
+func (r *Routers) deleteOrphans(ctx context.Context) error {
+	return optional.IgnoreUnsupported(r.withReports(func() error {
+		return r.reports.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])
+			for i := 0; err == nil && i < len(ids); i++ {
+				_, err = tx.Exec(ctx, "delete", ids[i])
+			}
+			return err
+		})
+	}))
+}

@@ -1,0 +1,89 @@
+package activity
+
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const countsFile = "activity.sql"
+
+// Table stores the counts of all processes.
+type Table struct{ feature *optional.Feature }
+
+// NewTable returns the table in the database of work. It does not query the database.
+func NewTable(work *uow.UnitOfWork) *Table { return &Table{optional.New(work, countsFile)} }
+
+func (t *Table) add(ctx context.Context, snapshots map[string]snapshot) error {
+	type entry struct {
+		Box       optional.Box `json:"box"`
+		Name      string       `json:"name"`
+		Processed int64        `json:"processed"`
+		Failed    int64        `json:"failed"`
+		Dead      int64        `json:"dead"`
+		Age       int64        `json:"age"`
+	}
+	entries := make([]entry, 0, len(snapshots))
+	for name, s := range snapshots {
+		entries = append(entries, entry{boxOf(name), name, s.counts[Processed], s.counts[Failed], s.counts[Dead], time.Since(s.at).Microseconds()})
+	}
+	// At a stricter level, replicas that update the same rows would abort each other.
+	return t.feature.Exec(ctx, "add", []any{sqlrun.JSON(entries)}, uow.At(sql.LevelReadCommitted))
+}
+
+// Range is a number of consecutive periods, the last of which is still in progress.
+type Range struct {
+	Minutes int // the length of a period
+	Periods int
+}
+
+// The ranges that [Table.Read] supports.
+var (
+	Hour = Range{Minutes: 1, Periods: 60}
+	Day  = Range{Minutes: 60, Periods: 24}
+)
+
+// Series is the activity of one consumer, or of the outbox. LastActive is the time of the latest
+// counted event, to within 10 s.
+type Series struct {
+	Periods    []Counts  // oldest first; nil if there was no activity in the range
+	LastActive time.Time // can be before the range
+}
+
+// Read returns the series of every name that has ever been active in box. The name of the outbox is
+// empty.
+func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string]Series, error) {
+	type row struct {
+		name   string
+		ago    int
+		counts Counts
+		active storage.Time
+	}
+	rows, err := optional.Query(ctx, t.feature, "read", []any{string(box), r.Minutes, r.Periods}, func(scan sqlrun.Scan) (x row, err error) {
+		err = scan(&x.name, &x.ago, &x.counts[Processed], &x.counts[Failed], &x.counts[Dead], &x.active)
+		return x, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]Series{}
+	for _, x := range rows {
+		s := all[x.name]
+		if at := x.active.UTC(); !at.IsZero() {
+			s.LastActive = at
+		} else if x.ago < r.Periods {
+			if s.Periods == nil {
+				s.Periods = make([]Counts, r.Periods)
+			}
+			i := r.Periods - 1 - max(x.ago, 0) // the database's clock may have been set back
+			s.Periods[i] = s.Periods[i].Plus(x.counts)
+		}
+		all[x.name] = s
+	}
+	return all, nil
+}

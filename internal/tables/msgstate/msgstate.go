@@ -1,0 +1,85 @@
+// Package msgstate collects the facts from which [inbox.Finding.StateName] names a message's state.
+// The stores, the CLI and the console share it.
+package msgstate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// NoError is the text that the inbox lists as the last error of a message that has never failed.
+const NoError = "waits behind a failed message of its ordering key"
+
+// Of converts the state column of inbox_stored or outbox_messages.
+func Of(stored string) inbox.State {
+	switch stored {
+	case "pending":
+		return inbox.StateStaged
+	case "leased":
+		return inbox.StateRunning
+	case "processed":
+		return inbox.StateHandled
+	case "forwarded":
+		return inbox.StatePublished
+	}
+	return inbox.State(stored)
+}
+
+// A Reader finds out why due messages of the inbox or the outbox are not claimed.
+type Reader struct {
+	box     optional.Box
+	feature *optional.Feature
+	pauses  *pauses.Table
+}
+
+// NewReader returns a Reader for box. It does not query the database.
+func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
+	return &Reader{box, optional.New(work, "state.sql"), pauses.NewTable(work, box)}
+}
+
+// Explain sets Paused and Blocked in the pending findings. It runs two queries if there are any. A
+// field stays false if its table or statement is missing. A nil Reader does nothing.
+func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
+	var seqs []int64
+	for _, f := range found {
+		if isPending(f) {
+			seqs = append(seqs, f.Seq)
+		}
+	}
+	if r == nil || len(seqs) == 0 {
+		return nil
+	}
+	blocked, err := optional.Query(ctx, r.feature, string(r.box)+"_blocked", []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
+	if optional.IgnoreUnsupported(err) != nil {
+		return fmt.Errorf("read ordering keys: %w", err)
+	}
+	paused, err := r.pauses.Pauses(ctx)
+	if optional.IgnoreUnsupported(err) != nil {
+		return fmt.Errorf("read pauses: %w", err)
+	}
+	Explain(found, paused, func(f inbox.Finding) bool { return slices.Contains(blocked, f.Seq) })
+	return nil
+}
+
+// Explain is like [Reader.Explain], for a caller that knows the pauses and the blocked messages.
+func Explain(found []inbox.Finding, paused []inbox.Pause, blocked func(inbox.Finding) bool) {
+	for i, f := range found {
+		if !isPending(f) {
+			continue
+		}
+		found[i].Blocked = blocked(f)
+		found[i].Paused = slices.ContainsFunc(paused, func(p inbox.Pause) bool {
+			return p.Name == f.Consumer || f.Consumer == "" && storage.OnlyTopics(p.Name).Selects(f.Topic)
+		})
+	}
+}
+
+func isPending(f inbox.Finding) bool { return f.StateName() == "pending" }

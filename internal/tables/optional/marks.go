@@ -1,0 +1,80 @@
+package optional
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// IgnoreUnsupported returns nil if err reports an unavailable feature, and otherwise err.
+func IgnoreUnsupported(err error) error {
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	return err
+}
+
+// A Sweeper deletes the marks of canceled and erased rows that no longer exist. It examines all
+// marks in turn, because rows are not deleted in sequence order, and earlier releases delete rows
+// but not their marks. The zero value is ready to use.
+type Sweeper struct {
+	after atomic.Int64 // the sequence number after which the next page starts
+	done  atomic.Bool  // whether the current series of purges has reached the last page
+}
+
+// Sweep examines the next page of marks, with the statements "sweep" and "purge" of f. A page is ten
+// times as large as chunk, the number of rows that a purge deletes, so the marks cannot accumulate.
+// A missing table is not an error.
+//
+// last is true for the last call of a series of purges. Only that call starts again after the last
+// page, so that the other calls do not reread the marks.
+func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) error {
+	if s.done.Load() && !last {
+		return nil
+	}
+	const maxChunk = 1000
+	ctx = uow.Detach(ctx)
+	size := 10 * max(1, min(chunk, maxChunk))
+	type mark struct {
+		seq  int64
+		gone bool
+	}
+	page, err := Query(ctx, f, "sweep", []any{s.after.Load(), size}, func(scan sqlrun.Scan) (m mark, err error) {
+		err = scan(&m.seq, &m.gone)
+		return m, err
+	})
+	if err != nil {
+		return IgnoreUnsupported(err)
+	}
+	var gone []int64
+	for _, m := range page {
+		if m.gone {
+			gone = append(gone, m.seq)
+		}
+	}
+	for seqs := range slices.Chunk(gone, maxChunk) {
+		list := sqlrun.JSON(seqs)
+		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
+			if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil { // rows that remain only for their marks
+				return err
+			}
+			_, err := tx.Exec(ctx, "purge", list)
+			return err
+		}, uow.At(sql.LevelReadCommitted))
+		if err != nil {
+			return IgnoreUnsupported(err)
+		}
+	}
+	var after int64
+	if len(page) == size {
+		after = page[size-1].seq
+	}
+	s.after.Store(after)
+	s.done.Store(len(page) < size && !last)
+	return nil
+}

@@ -1,0 +1,184 @@
+// Package optional runs the SQL of features whose tables a database may lack. A service that has
+// not applied migration 3, or that has no privileges on its tables, runs without those features.
+package optional
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A Feature runs the statements of one SQL file. Its methods return an error that matches
+// [errors.ErrUnsupported] if the file cannot be loaded, or if a table or privilege is missing. They
+// work again as soon as the database is fixed.
+//
+// A file may have a statement named "available" that reports whether its tables can be read. After
+// such an error, the Feature runs that statement first, which keeps errors out of the server's log.
+type Feature struct {
+	work        *uow.UnitOfWork
+	load        func() *sqlrun.Runner
+	unavailable atomic.Bool
+}
+
+// New returns the feature whose statements are in file. It does not query the database.
+func New(work *uow.UnitOfWork, file string) *Feature {
+	return &Feature{work: work, load: sync.OnceValue(func() *sqlrun.Runner {
+		db := sqlrun.New(work, file)
+		switch err := db.Err(); {
+		case work.Validate() != nil: // db reports that error
+		case err != nil: // a custom dialect can inherit the file, but override parts.sql
+			return sqlrun.Failed(unavailableError{fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)})
+		case db.Empty():
+			return sqlrun.Failed(unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)})
+		}
+		return db
+	})}
+}
+
+// Has is like [sqlrun.Runner.Has]. It does not query the database.
+func (f *Feature) Has(names ...string) bool { return f.load().Has(names...) }
+
+// Choose is like [sqlrun.Runner.Choose]. It does not query the database.
+func (f *Feature) Choose(names ...string) string { return f.load().Choose(names...) }
+
+// Do calls fn in a savepoint of the transaction that ctx carries, so a missing table does not abort
+// that transaction. If ctx carries none, Do begins a transaction, and may call fn more than once.
+// Table scans are disabled while fn runs; see package sqlrun. A transaction of
+// [sqlrun.Runner.Share] needs no savepoint.
+func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) error, opts ...uow.Option) error {
+	db := f.load()
+	if err := db.Err(); err != nil {
+		return err
+	}
+	run := func(ctx context.Context) error {
+		tx := Tx{db}
+		if f.unavailable.Load() {
+			if err := tx.Require(ctx); err != nil {
+				return err
+			}
+		}
+		return fn(ctx, tx)
+	}
+	switch {
+	case db.Sharing(ctx):
+		return f.classify(run(ctx))
+	case InTransaction(ctx, f.work):
+		return f.classify(f.work.Do(ctx, db.Borrowed(run))) // options do not apply to a savepoint
+	}
+	return f.classify(f.work.Do(ctx, db.WithoutScans(run), append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)...))
+}
+
+// Exec runs one statement with [Feature.Do].
+func (f *Feature) Exec(ctx context.Context, name string, args []any, opts ...uow.Option) error {
+	return f.Do(ctx, func(ctx context.Context, tx Tx) error {
+		_, err := tx.Exec(ctx, name, args...)
+		return err
+	}, opts...)
+}
+
+// Require is like [Tx.Require], in a read-only transaction if ctx carries none.
+func (f *Feature) Require(ctx context.Context) error {
+	return f.Do(ctx, func(ctx context.Context, tx Tx) error { return tx.Require(ctx) }, uow.ReadOnly())
+}
+
+// Query runs a read-only statement and returns its converted rows.
+func Query[T any](ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error)) ([]T, error) {
+	return query(ctx, f, false, name, args, convert)
+}
+
+// Peek is like [Query], for a table that is always small. If ctx carries no transaction, it takes one
+// round trip where the driver allows that.
+func Peek[T any](ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error)) ([]T, error) {
+	return query(ctx, f, true, name, args, convert)
+}
+
+func query[T any](ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error)) (all []T, err error) {
+	db := f.load()
+	if err := db.Err(); err != nil {
+		return nil, err
+	}
+	collect := func(scan sqlrun.Scan) error {
+		value, err := convert(scan)
+		all = append(all, value)
+		return err
+	}
+	inTransaction := func() error {
+		return f.Do(ctx, func(ctx context.Context, tx Tx) error {
+			all = nil
+			return tx.Each(ctx, name, args, collect)
+		}, uow.ReadOnly())
+	}
+	if !small && db.HasSettings() || InTransaction(ctx, f.work) || f.unavailable.Load() {
+		err = inTransaction()
+	} else {
+		err = f.classify(db.Fallback(sqlrun.IfRetryable, db.LookEach(ctx, name, args, collect), inTransaction))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// Tx runs a feature's statements in the transaction of [Feature.Do].
+type Tx struct{ *sqlrun.Runner }
+
+// Require runs the statement "available", if the dialect has it, and fails if that reports false.
+// Call it where a table in the wrong schema would not make the other statements fail.
+func (t Tx) Require(ctx context.Context) error {
+	available := !t.Has("available")
+	if _, err := t.Row(ctx, t.Choose("available"), nil, &available); err != nil || available {
+		return err
+	}
+	return errNoTables
+}
+
+const remedy = "run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints"
+
+var errNoTables = unavailableError{errors.New("the tables of migration 3 are missing, or this role cannot read them; " + remedy)}
+
+// classify converts the error for a missing table or privilege, and remembers the result.
+func (f *Feature) classify(err error) error {
+	switch {
+	case err == nil:
+		f.unavailable.Store(false)
+	case errors.Is(err, errors.ErrUnsupported): // already converted
+	case f.missing(err), Denied(err):
+		f.unavailable.Store(true)
+		return unavailableError{fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
+	}
+	return err
+}
+
+// missing reports whether err is about a missing table. The dialect's Classify function may not know
+// the driver's errors, and an unrecognized error would stop all handlers and forwarders.
+func (f *Feature) missing(err error) bool {
+	for _, classify := range []func(error) dialect.Class{f.work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify} {
+		if classify(err) == dialect.Missing {
+			return true
+		}
+	}
+	return strings.Contains(err.Error(), "no such table") // SQLite's drivers have no common error type
+}
+
+// Denied reports whether the server refused a statement for lack of a privilege.
+func Denied(err error) bool {
+	const insufficientPrivilege, tableDenied, columnDenied = "42501", 1142, 1143
+	if number := dialect.MySQLNumber(err); number != 0 {
+		return number == tableDenied || number == columnDenied
+	}
+	var server interface{ SQLState() string }
+	return errors.As(err, &server) && server.SQLState() == insufficientPrivilege
+}
+
+// unavailableError matches [errors.ErrUnsupported]. It hides the driver's error, which callers
+// would otherwise take for a missing table that the whole service needs.
+type unavailableError struct{ error }
+
+func (unavailableError) Is(target error) bool { return target == errors.ErrUnsupported }

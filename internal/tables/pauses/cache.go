@@ -1,0 +1,145 @@
+package pauses
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+)
+
+// MaxAge is how long a [Cache] uses the list that it has read. It leaves time to stop the work in
+// progress within the 5 s in which a pause must take effect.
+const MaxAge = 2 * time.Second
+
+// changes counts the pauses and resumes in this process, which expire every cache immediately.
+var changes atomic.Uint64
+
+func expireCaches() { changes.Add(1) }
+
+// Source is a store that supports pauses.
+type Source = storage.PauseSource
+
+// A Cache holds the paused names of a store, so that checking a message needs no query. It starts
+// no goroutine, and is safe for concurrent use.
+type Cache struct {
+	timeout timeutil.Timeout
+	source  Source
+	reading chan struct{} // a semaphore that allows one query at a time
+	last    atomic.Pointer[Snapshot]
+	stalled atomic.Pointer[Snapshot]  // the latest snapshot that [Cache.Paused] failed to replace
+	expired atomic.Pointer[time.Time] // the time of the last [Cache.Expire]
+}
+
+// A Snapshot is the result of one query. It must not be modified.
+type Snapshot struct {
+	// Names lists the paused consumers or topics, in sorted order.
+	Names []string
+	// Unsupported is the reason why the store cannot read its pauses, such as a missing migration.
+	// If it is set, nothing is paused.
+	Unsupported error
+
+	at         time.Time // when the query began
+	changes    uint64
+	running    map[string]time.Time // by paused name; see runningAt
+	graceUntil time.Time            // see Usable
+}
+
+// Fresh reports whether s is younger than [MaxAge], and this process has changed no pause since.
+func (s *Snapshot) Fresh() bool { return s.changes == changes.Load() && time.Since(s.at) < MaxAge }
+
+// Usable is like Fresh, but also accepts the result of a slow query for [MaxAge] after it returned.
+// After a long wait for a connection, a snapshot can be expired on arrival, and each message would
+// otherwise wait for another query.
+func (s *Snapshot) Usable() bool { return s.Fresh() || time.Now().Before(s.graceUntil) }
+
+// NewCache returns an empty cache of the pauses in source.
+func NewCache(source Source) *Cache {
+	c := &Cache{source: source, reading: make(chan struct{}, 1)}
+	c.last.Store(&Snapshot{})
+	return c
+}
+
+// Last returns the latest snapshot without a query.
+func (c *Cache) Last() *Snapshot { return c.last.Load() }
+
+// Expire makes the next check query the store. If that query finds a pause, it applies immediately,
+// even to deliveries that were already admitted.
+func (c *Cache) Expire() {
+	now := time.Now()
+	c.expired.Store(&now)
+	expireCaches()
+}
+
+// Current returns a fresh snapshot, and queries the store if it has none. If the query fails,
+// Current returns the previous snapshot and the error.
+func (c *Cache) Current(ctx context.Context) (*Snapshot, error) {
+	return c.refresh(ctx, (*Snapshot).Fresh)
+}
+
+// Usable is like [Cache.Current], but does not query while [Snapshot.Usable] is true.
+func (c *Cache) Usable(ctx context.Context) (*Snapshot, error) {
+	return c.refresh(ctx, (*Snapshot).Usable)
+}
+
+func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snapshot, error) {
+	if last := c.Last(); valid(last) {
+		return last, nil
+	}
+	select {
+	case c.reading <- struct{}{}:
+		defer func() { <-c.reading }()
+	case <-ctx.Done():
+		return c.Last(), ctx.Err()
+	}
+	if last := c.Last(); valid(last) {
+		return last, nil
+	}
+	ctx, done := c.timeout.Start(ctx)
+	defer done()
+	return c.read(ctx)
+}
+
+// read queries the store. If the query fails, it returns the previous snapshot and the error.
+func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
+	next := &Snapshot{at: time.Now(), changes: changes.Load()}
+	list, err := c.source.Pauses(ctx)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return c.Last(), err
+	}
+	next.Unsupported = err
+	if now := time.Now(); now.Sub(next.at) > MaxAge/2 {
+		next.graceUntil = now.Add(MaxAge)
+	}
+	for _, p := range list {
+		next.Names = append(next.Names, p.Name)
+	}
+	return c.publish(next), nil
+}
+
+// publish stores next and returns it, unless a query that began later has already finished.
+func (c *Cache) publish(next *Snapshot) *Snapshot {
+	next.running = make(map[string]time.Time, len(next.Names))
+	for {
+		last := c.Last()
+		if last.at.After(next.at) {
+			return last
+		}
+		for _, name := range next.Names {
+			next.running[name] = last.runningAt(name)
+		}
+		if c.last.CompareAndSwap(last, next) {
+			return next
+		}
+	}
+}
+
+// runningAt returns the latest time at which name is known not to have been paused.
+func (s *Snapshot) runningAt(name string) time.Time {
+	if at, paused := s.running[name]; paused {
+		return at
+	}
+	return s.at
+}

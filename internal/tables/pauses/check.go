@@ -1,0 +1,89 @@
+package pauses
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// trustedAge is the age up to which a snapshot can admit a delivery. It is above [MaxAge], so that
+	// no message waits for the query of a cache that is being polled.
+	trustedAge = 3 * time.Second
+	// startAge is how long an admitted delivery can start its handler after the consumer was last seen
+	// running. It is below the 5 s in which a pause must take effect.
+	startAge = 4500 * time.Millisecond
+	// patience limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
+	// pool's only connection.
+	patience = 250 * time.Millisecond
+	// pausedPatience replaces patience during a pause, when no handler's transaction reads the resume.
+	pausedPatience = 2 * time.Second
+	// Tick is how often a waiting goroutine checks a cache.
+	Tick = 250 * time.Millisecond
+)
+
+// Has reports whether name is paused.
+func (s *Snapshot) Has(name string) bool { return slices.Contains(s.Names, name) }
+
+func (s *Snapshot) trusted() bool {
+	return s.changes == changes.Load() && time.Since(s.at) < trustedAge
+}
+
+// Paused reports whether name is known to be paused. If the snapshot is outdated and the store does
+// not answer promptly, it returns the last known state, so only [Cache.MayStart] can allow a handler
+// to start.
+func (c *Cache) Paused(ctx context.Context, name string) bool {
+	last, limit := c.Last(), patience
+	switch paused := last.Has(name); {
+	case last.trusted():
+		return paused
+	case paused:
+		limit = pausedPatience
+	case c.stalled.Load() == last:
+		return false
+	}
+	ctx, cancel := context.WithTimeout(uow.Detach(ctx), limit)
+	defer cancel()
+	current, err := c.Current(ctx)
+	if err != nil {
+		c.stalled.Store(last)
+	}
+	return current.Has(name)
+}
+
+// MayStart reports whether a delivery that [Cache.Paused] has admitted may start its handler. It may
+// do so shortly after a pause, because stopping it would return an error to the application's
+// middlewares. MayStart queries the store like [Cache.Verify].
+func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
+	paused, err := c.Verify(ctx, name)
+	if err != nil || !paused {
+		return err == nil, err
+	}
+	running, expired := c.Last().runningAt(name), c.expired.Load()
+	return time.Since(running) < startAge && (expired == nil || running.After(*expired)), nil
+}
+
+// Verify reports whether name is paused. If the snapshot is outdated, Verify queries the store in
+// the transaction of ctx, if there is one. It does not wait for a query of [Cache.Current], which
+// may be waiting for that transaction's connection.
+func (c *Cache) Verify(ctx context.Context, name string) (paused bool, err error) {
+	last := c.Last()
+	if !last.trusted() {
+		last, err = c.read(ctx)
+	}
+	return last.Has(name), err
+}
+
+// Wait blocks while [Cache.Paused] returns true. It returns false if ctx is canceled or ending is
+// closed first.
+func (c *Cache) Wait(ctx context.Context, name string, ending <-chan struct{}) bool {
+	for c.Paused(ctx, name) {
+		if !timeutil.Sleep(ctx, Tick, ending) {
+			return false
+		}
+	}
+	return ctx.Err() == nil
+}

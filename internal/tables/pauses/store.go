@@ -1,0 +1,81 @@
+// Package pauses stores and caches the list of paused consumers or outbox topics.
+package pauses
+
+import (
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Table stores the pauses of one box in the database. The caller validates the names.
+type Table struct {
+	feature *optional.Feature
+	box     string
+}
+
+// NewTable returns the pauses of box. It does not query the database.
+func NewTable(work *uow.UnitOfWork, box optional.Box) *Table {
+	return &Table{optional.New(work, "pause.sql"), string(box)}
+}
+
+// Pause stores p and reports whether it is new. An existing pause is left unchanged.
+func (t *Table) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
+	p = clean(p)
+	err = storage.RetryEscaped(func(text func(string) string) error {
+		return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			if changed, err = tx.Row(ctx, "pause", []any{t.box, p.Name, text(p.By), text(p.Reason)}, new(string)); err != nil {
+				return err
+			}
+			expireAtCommit(ctx)
+			return nil
+		})
+	})
+	return changed && err == nil, err
+}
+
+// Resume deletes a pause and reports whether there was one.
+func (t *Table) Resume(ctx context.Context, name string) (changed bool, err error) {
+	err = t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		deleted, err := tx.Exec(ctx, "resume", t.box, name)
+		if changed = deleted > 0; err != nil {
+			return err
+		}
+		expireAtCommit(ctx)
+		return nil
+	})
+	return changed && err == nil, err
+}
+
+// Copy pauses name if former is paused, with the same operator and reason.
+func (t *Table) Copy(ctx context.Context, former, name string) error {
+	list, err := t.Pauses(ctx)
+	if i := slices.IndexFunc(list, func(p inbox.Pause) bool { return p.Name == former }); err == nil && i >= 0 {
+		_, err = t.Pause(ctx, inbox.Pause{Name: name, By: list[i].By, Reason: list[i].Reason})
+	}
+	return err
+}
+
+// Pauses returns the pauses, sorted by name.
+func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
+	return optional.Peek(ctx, t.feature, "pauses", []any{t.box}, func(scan sqlrun.Scan) (p inbox.Pause, err error) {
+		var since storage.Time
+		err = scan(&p.Name, &p.By, &p.Reason, &since)
+		p.Since = since.UTC()
+		return p, err
+	})
+}
+
+func clean(p inbox.Pause) inbox.Pause {
+	const limit = inbox.MaxID - len("…")
+	p.By, p.Reason = inbox.Clean(p.By, limit), inbox.Clean(p.Reason, limit)
+	return p
+}
+
+// expireAtCommit makes this process apply a change immediately. The commit of a joined transaction
+// cannot be observed, so the caches then expire by age, as in other processes.
+func expireAtCommit(ctx context.Context) { _ = uow.AfterCommit(ctx, expireCaches) }

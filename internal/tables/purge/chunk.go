@@ -1,0 +1,78 @@
+// Package purge deletes expired rows in chunks, and measures how far the deletion is behind.
+//
+// A deleted row stays in its indexes until the database's vacuum removes it, and protected rows stay
+// for longer. Each chunk therefore starts where the previous chunk ended. The statements are in the
+// dialect's purge.sql.
+package purge
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// File is the dialect's file with the purge statements. Give it a separate runner, which then has no
+// statements if a custom dialect inherits the file without its parts.
+const File = "purge.sql"
+
+// A Cursor is a position in the order in which rows expire. The zero value precedes all rows.
+type Cursor struct {
+	At  int64 // microseconds since the Unix epoch
+	Seq int64 // orders rows with the same time, if their table has sequence numbers
+}
+
+// A Chunk selects the rows that one transaction deletes.
+type Chunk struct {
+	Age   time.Duration // the retention
+	Limit int
+	From  Cursor
+	// Next is the start of the following chunk. It is valid once the transaction has committed.
+	Next Cursor
+
+	cutoff int64 // rows before this time have expired; 0 until the database's clock is read
+}
+
+// Delete runs a statement that deletes a chunk, and returns the number of rows. args follow the
+// three arguments that all such statements take.
+func (c *Chunk) Delete(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (int64, error) {
+	return c.Scan(ctx, db, name, args, nil, func(Cursor) {})
+}
+
+// Scan is like [Chunk.Delete] for a statement with additional columns. For each row, it scans these
+// into dest and calls fn.
+func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, dest []any, fn func(Cursor)) (n int64, err error) {
+	if c.cutoff == 0 {
+		var now int64
+		if _, err := db.Row(ctx, "clock", nil, &now); err != nil {
+			return 0, err
+		}
+		c.cutoff = now - c.Age.Microseconds()
+	}
+	c.Next = c.From
+	err = db.Each(ctx, name, append([]any{c.cutoff, c.Limit, c.From.At}, args...), func(scan func(...any) error) error {
+		var row Cursor
+		if err := scan(append([]any{&row.At, &row.Seq}, dest...)...); err != nil {
+			return err
+		}
+		if row.At > c.Next.At || row.At == c.Next.At && row.Seq > c.Next.Seq {
+			c.Next = row
+		}
+		n++
+		fn(row)
+		return nil
+	})
+	if n < int64(c.Limit) {
+		c.Next = Cursor{At: c.cutoff}
+	}
+	return n, err
+}
+
+// Numbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That table
+// gains a row with each append, so it is purged regardless of the retention. statement may be [sqlrun.Skip].
+func Numbers(ctx context.Context, db *sqlrun.Runner, statement string, limit int) (err error) {
+	for deleted := int64(limit); err == nil && deleted > 0 && deleted >= int64(limit); {
+		deleted, err = db.OwnExec(ctx, statement, limit)
+	}
+	return err
+}

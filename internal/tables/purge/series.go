@@ -1,0 +1,144 @@
+package purge
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// rest is how long a kind without expired rows is skipped while other kinds have full chunks.
+const rest = time.Second
+
+// A Kind is a set of rows with one retention, such as dead messages.
+type Kind struct {
+	Name string
+	Age  time.Duration // the retention; the rows are retained indefinitely if it is not positive
+	// Delete deletes a chunk in a separate transaction, and returns the number of rows.
+	Delete func(context.Context, *Chunk) (int64, error)
+	// Oldest is the statement that finds the oldest deletable row. Args are its additional arguments.
+	Oldest string
+	Args   []any
+}
+
+// A Series holds a store's cursors between calls of its Purge method. A series of calls ends with
+// the first call that fails or deletes less than its limit. The zero value is ready to use.
+type Series struct {
+	mu       sync.Mutex
+	running  bool
+	progress map[string]progress // by kind
+}
+
+type progress struct {
+	next    Cursor
+	drained time.Time // when a chunk was last short, if it was the latest chunk
+}
+
+// Purge deletes up to limit rows of each kind, and returns their total number. If that is less than
+// limit, every deletable row that had expired before the call is deleted.
+func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int64, err error) {
+	s.mu.Lock()
+	if !s.running {
+		s.progress = map[string]progress{}
+	}
+	s.mu.Unlock()
+	defer func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.running = err == nil && total >= int64(limit)
+	}()
+
+	type task struct {
+		Kind
+		Chunk
+	}
+	var busy, resting, resumed []task
+	run := func(tasks []task) error {
+		for _, t := range tasks {
+			n, err := s.delete(ctx, t.Kind, &t.Chunk)
+			if err != nil {
+				return fmt.Errorf("purge %s rows: %w", t.Name, err)
+			}
+			total += n
+			if t.From != (Cursor{}) {
+				// The cutoff stays, so that newly expired rows cannot prolong the series.
+				t.From, t.Limit = Cursor{}, t.Limit-int(n)
+				resumed = append(resumed, t)
+			}
+		}
+		return nil
+	}
+	for _, kind := range kinds {
+		p := s.get(kind.Name)
+		switch t := (task{kind, Chunk{Age: kind.Age, Limit: limit, From: p.next}}); {
+		case kind.Age <= 0:
+		case time.Since(p.drained) < rest:
+			resting = append(resting, t)
+		default:
+			busy = append(busy, t)
+		}
+	}
+	err = run(busy)
+	if err == nil && total < int64(limit) {
+		err = run(resting)
+	}
+	// Before the series ends, delete the rows behind the cursors. These were locked, protected or not
+	// yet committed when their chunk ran.
+	if err == nil && total < int64(limit) {
+		err = run(resumed)
+	}
+	return total, err
+}
+
+func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error) {
+	n, err := kind.Delete(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	p := progress{next: c.Next}
+	if n < int64(c.Limit) {
+		p.drained = time.Now()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.progress[kind.Name] = p
+	return n, nil
+}
+
+func (s *Series) get(kind string) progress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.progress[kind]
+}
+
+// Retention holds the retention periods of both stores.
+type Retention struct{ Processed, Stored, Forwarded, Dead time.Duration }
+
+// A Probe measures a store's lag.
+type Probe func(context.Context, Retention) (time.Duration, error)
+
+// Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row.
+// It reads in a new transaction, and starts at the cursors.
+func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {
+	if !db.Has("clock") {
+		return 0, nil
+	}
+	err = db.Read(ctx, func(ctx context.Context) error {
+		var now int64
+		lag = 0
+		_, err := db.Row(ctx, "clock", nil, &now)
+		for _, kind := range kinds {
+			if err != nil || kind.Age <= 0 {
+				continue
+			}
+			cutoff := now - kind.Age.Microseconds()
+			oldest := cutoff
+			_, err = db.Row(ctx, db.Choose(kind.Oldest), append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...), &oldest)
+			lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
+		}
+		return err
+	})
+	return lag, err
+}

@@ -1,0 +1,59 @@
+package sqlrun
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// LookEach is like [Runner.Each], but takes one round trip outside any transaction, without planner
+// settings. It returns [errors.ErrUnsupported] if the driver cannot do that; see [Runner.Fallback].
+func (r *Runner) LookEach(ctx context.Context, name string, args []any, fn func(Scan) error) error {
+	rows, err := r.look(ctx, name, args)
+	if err != nil {
+		return err
+	}
+	return sqlrows.Each(rows, fn)
+}
+
+// LookRow is like [Runner.LookEach], but scans only the first row.
+func (r *Runner) LookRow(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+	rows, err := r.look(ctx, name, args)
+	if err != nil {
+		return false, err
+	}
+	return sqlrows.First(rows, dest...)
+}
+
+func (r *Runner) look(ctx context.Context, name string, args []any) (uow.Rows, error) {
+	switch {
+	case r.err != nil:
+		return nil, r.err
+	case name == Skip:
+		return nil, errors.ErrUnsupported
+	}
+	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) { return r.work.Look(ctx, query, args...) })
+}
+
+// A Rule selects the errors after which a read without a transaction is repeated in a transaction.
+type Rule int
+
+const (
+	// IfRetryable repeats a read that the driver does not support, or whose error is retryable, as
+	// after a migration or a failover.
+	IfRetryable Rule = iota
+	// IfFailed repeats a read after any error. Use it where an error would interrupt a delivery.
+	IfFailed
+)
+
+// Fallback returns err, the result of LookEach or LookRow, unless rule selects it. Then Fallback calls
+// again, which must discard partial results and repeat the read in a transaction.
+func (r *Runner) Fallback(rule Rule, err error, again func() error) error {
+	if err != nil && (rule == IfFailed || errors.Is(err, errors.ErrUnsupported) || r.work.Class(err) == dialect.Retryable) {
+		return again()
+	}
+	return err
+}

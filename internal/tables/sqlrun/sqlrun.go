@@ -1,0 +1,188 @@
+// Package sqlrun runs the named statements of a dialect. It selects their index variants, changes the
+// planner settings, and decides when a read needs a transaction.
+package sqlrun
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Retries limits how often a transaction of the library is retried after a deadlock, a serialization
+// failure or a busy database.
+const Retries = 5
+
+// Skip is the name of a statement that does nothing and returns no rows.
+const Skip = ""
+
+// Scan copies the columns of the current row into dest.
+type Scan = sqlrows.Scan
+
+// A Runner runs statements by name. It is safe for concurrent use.
+type Runner struct {
+	// TrustIndexes, if longer than the default, is how long the indexes are assumed to remain once they exist.
+	TrustIndexes time.Duration
+
+	work    *uow.UnitOfWork
+	sql     dialect.Queries
+	err     error
+	planner planner
+}
+
+// New returns a runner for the statements in files. It does not query the database. If work is invalid
+// or a file cannot be loaded, every statement fails with [Runner.Err].
+func New(work *uow.UnitOfWork, files ...string) *Runner {
+	r := &Runner{work: work, sql: dialect.Queries{}, err: work.Validate()}
+	if r.err != nil {
+		return r
+	}
+	r.planner.sql, _ = work.Dialect().Load("planner.sql") // statements work without the file, only slower
+	for _, file := range files {
+		queries, err := work.Dialect().Load(file)
+		maps.Copy(r.sql, queries)
+		r.err = errors.Join(r.err, err)
+	}
+	return r
+}
+
+// Failed returns a runner whose statements and transactions fail with err.
+func Failed(err error) *Runner { return &Runner{err: err} }
+
+// Err returns the error that makes the runner unusable, or nil.
+func (r *Runner) Err() error { return r.err }
+
+// Work returns the unit of work that was passed to [New].
+func (r *Runner) Work() *uow.UnitOfWork { return r.work }
+
+// Empty reports whether the dialect has no statements in the runner's files.
+func (r *Runner) Empty() bool { return len(r.sql) == 0 }
+
+// Text returns the SQL of a statement, or "" if the dialect lacks it.
+func (r *Runner) Text(name string) string { return r.sql[name] }
+
+// Has reports whether the dialect has all of the statements. Call it when a component is built.
+func (r *Runner) Has(names ...string) bool {
+	for _, name := range names {
+		if r.sql[name] == "" {
+			return false
+		}
+	}
+	return true
+}
+
+// Choose returns the first of the statements that the dialect has, or [Skip]. Call it when a component
+// is built.
+func (r *Runner) Choose(names ...string) string {
+	for _, name := range names {
+		if r.Has(name) {
+			return name
+		}
+	}
+	return Skip
+}
+
+// Exec runs a statement in the transaction of ctx, and returns the number of affected rows.
+func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, error) {
+	if name == Skip {
+		return 0, nil
+	}
+	conn, err := r.conn(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return runVariant(ctx, r, name, func(query string) (int64, error) { return conn.Exec(ctx, query, args...) })
+}
+
+// Each runs a statement in the transaction of ctx, and calls fn for every row. fn must not run other
+// statements.
+func (r *Runner) Each(ctx context.Context, name string, args []any, fn func(Scan) error) error {
+	rows, err := r.query(ctx, name, args)
+	if err != nil || name == Skip {
+		return err
+	}
+	return sqlrows.Each(rows, fn)
+}
+
+// Run is like [Runner.Each], but discards the rows.
+func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
+	return r.Each(ctx, name, args, func(Scan) error { return nil })
+}
+
+// Row runs a statement in the transaction of ctx, and scans its first row, if any, into dest.
+func (r *Runner) Row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+	rows, err := r.query(ctx, name, args)
+	if err != nil || name == Skip {
+		return false, err
+	}
+	return sqlrows.First(rows, dest...)
+}
+
+func (r *Runner) query(ctx context.Context, name string, args []any) (uow.Rows, error) {
+	if name == Skip {
+		return nil, nil
+	}
+	conn, err := r.conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
+}
+
+func (r *Runner) conn(ctx context.Context) (uow.Conn, error) {
+	if r.err != nil {
+		return nil, r.err
+	}
+	return r.work.StoreConn(ctx)
+}
+
+// Own runs fn in a new transaction, even if ctx carries a transaction. Table scans are disabled in it.
+// Own may call fn more than once; see [Retries].
+func (r *Runner) Own(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
+	return r.OwnPlain(ctx, r.WithoutScans(fn), opts...)
+}
+
+// OwnPlain is like [Runner.Own], but saves the round trip for the planner settings. The statements of
+// fn must not depend on them.
+func (r *Runner) OwnPlain(ctx context.Context, fn func(context.Context) error, opts ...uow.Option) error {
+	if r.err != nil {
+		return r.err
+	}
+	return r.work.Do(txmark.Separate(ctx), fn, append(opts, uow.Retry(Retries))...)
+}
+
+// Read is like [Runner.Own], but the transaction is read-only.
+func (r *Runner) Read(ctx context.Context, fn func(context.Context) error) error {
+	return r.Own(ctx, fn, uow.ReadOnly())
+}
+
+// OwnExec is like [Runner.Exec], in a new transaction.
+func (r *Runner) OwnExec(ctx context.Context, name string, args ...any) (n int64, err error) {
+	err = r.alone(ctx, name, func(ctx context.Context) (err error) {
+		n, err = r.Exec(ctx, name, args...)
+		return err
+	})
+	return n, err
+}
+
+// ReadRow is like [Runner.Row], in a new read-only transaction.
+func (r *Runner) ReadRow(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+	err = r.alone(ctx, name, func(ctx context.Context) (err error) {
+		found, err = r.Row(ctx, name, args, dest...)
+		return err
+	}, uow.ReadOnly())
+	return found, err
+}
+
+// alone is like [Runner.Own] for one statement. It begins no transaction for [Skip].
+func (r *Runner) alone(ctx context.Context, name string, fn func(context.Context) error, opts ...uow.Option) error {
+	if name == Skip {
+		return nil
+	}
+	return r.Own(ctx, fn, opts...)
+}

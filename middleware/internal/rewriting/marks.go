@@ -1,0 +1,92 @@
+package rewriting
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// MarkTimeout is short, because a joined transaction can hold the pool's only connection.
+	MarkTimeout = time.Second
+	// markRetry is the time until a missing mark is read again, or a failed write is repeated.
+	markRetry = 5 * time.Second
+	// markRenewal is the time until a mark is written again. An erasure by an earlier release can delete it.
+	markRenewal = time.Hour
+)
+
+// throttle limits an action per consumer. The zero value is ready to use.
+type throttle struct{ consumers sync.Map }
+
+type throttled struct {
+	sync.Mutex
+	next time.Time
+}
+
+// do calls action, unless the delay that the consumer's previous action returned is still running. It waits
+// for a running action.
+func (t *throttle) do(consumer string, action func() (delay time.Duration)) {
+	entry, ok := t.consumers.Load(consumer)
+	if !ok {
+		entry, _ = t.consumers.LoadOrStore(consumer, new(throttled))
+	}
+	state := entry.(*throttled)
+	state.Lock()
+	defer state.Unlock()
+	if !time.Now().Before(state.next) {
+		delay := action()
+		state.next = time.Now().Add(delay)
+	}
+}
+
+// isMarked reports whether this process knows that the consumer gives a message's own ID to a part.
+func (w *Watcher) isMarked() bool {
+	_, marked := w.Consumers.marked.Load(w.Entered.Key.Consumer)
+	return marked
+}
+
+// observeSplit marks the consumer as splitting, if d has given the message's own ID to a part.
+func (w *Watcher) observeSplit(d *delivery.Delivery) {
+	if !d.HasPartWithOwnID() {
+		return
+	}
+	c, key := w.Consumers, w.Entered.Key
+	if c.marked.Store(key.Consumer, true); c.Parts == nil {
+		return
+	}
+	c.markWrites.do(key.Consumer, func() time.Duration {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(w.Context)), MarkTimeout)
+		defer cancel()
+		if err := c.Parts.MarkSplitting(ctx, key.Consumer); err != nil {
+			w.Host.LogUnrecorded(err, "mark split")
+			return markRetry
+		}
+		return markRenewal
+	})
+}
+
+// LoadMark finds out whether another process has marked the consumer as splitting.
+func (w *Watcher) LoadMark(timeout time.Duration) error {
+	c, key := w.Consumers, w.Entered.Key
+	if c.Parts == nil || key.Validate() != nil || w.isMarked() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(w.Context)), timeout)
+	defer cancel()
+	splitting, err := c.Parts.IsSplitting(ctx, key.Consumer)
+	if splitting {
+		c.marked.Store(key.Consumer, true)
+	}
+	return err
+}
+
+// RefreshMark calls LoadMark unless this process has done so recently.
+func (w *Watcher) RefreshMark() {
+	w.Consumers.markReads.do(w.Entered.Key.Consumer, func() time.Duration {
+		_ = w.LoadMark(MarkTimeout) // the delivery's next statement reports an unavailable database
+		return markRetry
+	})
+}

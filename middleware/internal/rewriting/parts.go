@@ -1,0 +1,68 @@
+package rewriting
+
+import (
+	"cmp"
+	"net/url"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+)
+
+func partsOf(r identity.Record) []string { return identity.PartsOf(r.Details.Origin) }
+
+func encodeParts(ids ...string) string { return url.Values{"id": ids}.Encode() }
+
+// withParts applies a key of the inbox stage. parts is nil if key belongs to the whole message.
+func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record {
+	if r.Details.FromAccepted { // the row keeps the identity that Accept gave the message
+		r.Details.Parts = cmp.Or(encodeParts(parts...), r.Details.Parts)
+		return r
+	}
+	r = r.WithKey(key)
+	id, details := key.MessageID, &r.Details
+	switch details.Parts = encodeParts(parts...); {
+	case id == r.Key.MessageID && parts != nil: // different messages can have the same first part
+		details.KeyConfirmed, r.Distinction = false, r.ContentDigest()
+	case id == r.Key.MessageID:
+	case parts != nil || !identity.ValidID(id):
+		details.KeyConfirmed, r.Distinction = false, id
+	case r.Delivery.Stored == nil: // a stored message keeps its row
+		details.DeliveredID, details.GeneratedID, r.Key.MessageID = r.Key.MessageID, true, id
+	}
+	return r
+}
+
+// partKeys returns the keys of the message's known parts. The idempotency key is known for at most one
+// part, and can be an estimate.
+func partKeys(r identity.Record) (keys []inbox.Key) {
+	for _, id := range partsOf(r) {
+		key := inbox.Key{Consumer: r.Key.Consumer, MessageID: id}
+		if id == identity.OfRow(r.Key.MessageID, r.Details.Origin) {
+			key.Tenant, key.IdempotencyKey = r.Key.Tenant, r.Key.IdempotencyKey
+		}
+		if id == r.Key.MessageID {
+			key.Claim = r.Key.Claim
+		}
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// mayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a part.
+func mayBeSplit(r identity.Record) bool {
+	parts := len(partsOf(r))
+	return parts == 1 || parts == 0 && r.Details.InnerID != "" && !r.Details.KeyConfirmed
+}
+
+// CountedIDs returns the IDs under which earlier failures of a running message can be counted.
+// queued is true if a failure moves the message to the retry queue.
+func CountedIDs(r identity.Record, queued bool) []string {
+	key, ok := r.Delivery.Confirmed()
+	if !ok || r.Delivery.Stored != nil || key.MessageID == r.Key.MessageID {
+		return []string{r.Key.MessageID}
+	}
+	if queued {
+		r = withParts(r, key, []string{key.MessageID}).Distinct()
+	}
+	return []string{key.MessageID, r.Key.MessageID}
+}

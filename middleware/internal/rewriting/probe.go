@@ -1,0 +1,93 @@
+package rewriting
+
+import (
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+)
+
+// probe runs the application's middlewares without the handler. It returns the delivery that they passed to
+// the inbox stage, or nil if they failed or cannot be run in this way.
+func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
+	if s.next == nil {
+		return nil
+	}
+	d := s.newProbe(ctx)
+	_, _ = s.next(d.Message) // the probe has the result
+	s.lastProbe = d.Probe
+	s.watcher.observe(d)
+	if _, reached := d.Confirmed(); reached || !d.Probe.Passed { // otherwise a filter has dropped the message
+		s.watcher.Entered.Delivery.MarkPassedOn()
+	}
+	if !d.Probe.Passed {
+		return nil
+	}
+	return d
+}
+
+func (s *Strategy) newProbe(ctx context.Context) *delivery.Delivery {
+	r, functions := s.watcher.Entered, s.watcher.Consumers.Functions
+	return r.Delivery.NewProbe(ctx, r.Entered, func(msg *message.Message) { functions.Key(msg) })
+}
+
+// probed returns the record with the identity that a probe finds. The identity is unchanged if the message does
+// not reach the inbox stage.
+func (s *Strategy) probed(ctx context.Context) identity.Record {
+	r, host := *s.watcher.Entered, s.watcher.Host
+	begun := host.CountBeforeStart() // a middleware can crash the process too
+	if begun > 0 {
+		defer host.Uncount()
+	}
+	if begun > 1 {
+		return r
+	}
+	d := s.probe(ctx)
+	if d == nil {
+		return r
+	}
+	key, ok := d.Confirmed()
+	if !ok {
+		return r
+	}
+	r.Details.PassedOn = true
+	return withParts(r, key, d.Parts())
+}
+
+// probeFailed is like probe, but also runs after an ack timeout. Cancel, Erase and Purge need the final IDs,
+// and a middleware that splits the message reveals a part only after the previous part has succeeded.
+func (s *Strategy) probeFailed(ctx context.Context) *delivery.Delivery {
+	d := s.watcher.Entered.Delivery
+	if identity.ChangedID(d) && identity.LogIDChanged.Rejected(s.watcher.Consumers.Logger) {
+		return nil // Config.Strict has failed the delivery, so the middlewares must not act on a success
+	}
+	if !d.MissedAckDeadline() {
+		return s.probe(ctx)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
+	defer cancel()
+	return s.probe(ctx)
+}
+
+// peekKey returns the message's key after the application's middlewares. They see the timeout that they have
+// already passed on: a canceled context and the error of m. After a success, they might delete data that the stored
+// message needs. After another error, they might publish a copy to a poison queue.
+func (s *Strategy) peekKey(ctx context.Context, m *identity.Overdue) (key inbox.Key, identified bool) {
+	if s.next == nil {
+		return key, false
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	d := s.newProbe(ctx)
+	identify := d.Probe.Identify
+	d.Probe.Err, d.Probe.Identify = m.Err, func(msg *message.Message) {
+		identify(msg)
+		cancel(m.Cause)
+	}
+	_, _ = s.next(d.Message) // the probe has the result
+	s.watcher.Entered.Delivery.MarkPassedOn()
+	return d.Confirmed()
+}

@@ -1,0 +1,145 @@
+package rewriting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// remainderDelay is how long the remaining parts wait after a crash.
+const remainderDelay = time.Minute
+
+// remainder returns the record of a separate row for a message that the inbox delivers. A part with the
+// ID of the delivered row finishes that row, so the other parts need the separate row. ok is false if
+// the message cannot have such a part.
+func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
+	r := *w.Entered
+	d, details, id := r.Delivery, &r.Details, r.Key.MessageID
+	if d.Stored == nil {
+		return r, false
+	}
+	if _, digested := identity.CutDigest(id); digested && details.GeneratedID || rowformat.IsReused(r.Key.MessageID) {
+		return r, false
+	}
+	parts := partsOf(r)
+	if seen := d.Parts(); len(seen) > len(parts) {
+		parts = seen
+	}
+	if !slices.Contains(parts, id) {
+		if !w.isSplitting() {
+			return r, false
+		}
+		parts = append(parts, id)
+	}
+	r.Key.Claim, details.OrderingKey = nil, d.Stored.OrderingKey
+	if identity.HasFixedKey(d.Stored) {
+		// TransportID, InnerID and the digest make the release of row format 2 skip the first part, whatever MessageID returns.
+		details.Origin = rowformat.Origin{Broker: true, Undecorated: true, FromAccepted: true, TransportID: true, InnerID: id, Parts: encodeParts(parts...)}
+		details.PassedOn = true
+		return r.Qualified(id), true
+	}
+	if details.InnerID = ""; details.DeliveredID != "" {
+		details.InnerID = id
+	}
+	details.Parts, details.KeyConfirmed, details.PassedOn = encodeParts(parts...), false, true
+	return r.Qualified(r.ContentDigest()), true
+}
+
+// NextPart is called if the application's middlewares pass on a message again. After an error, that message must not run.
+func (w *Watcher) NextPart(msg *message.Message) error {
+	d := w.Entered.Delivery
+	if w.Consumers.Key(msg); !d.HasPartWithOwnID() {
+		return nil
+	}
+	w.observeSplit(d)
+	if _, ok := w.remainder(); !ok || w.hasRemainder.Load() {
+		return nil
+	}
+	// The consumer was not marked yet when the earlier part committed.
+	state, err := w.Host.State(w.Entered.Key)
+	if state == inbox.StateHandled {
+		err = w.keepRemainder(uow.Detach(w.Context))
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	}
+	return nil
+}
+
+// keepingRemainder wraps next for a message that the inbox delivers. If a part finishes the message's row,
+// the same transaction stores the remainder, because a crash would otherwise lose the later parts.
+func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc {
+	d, row := w.Entered.Delivery, messageKey(w.Entered.Key)
+	w.RefreshMark()
+	return func(msg *message.Message) ([]*message.Message, error) {
+		outer := d.BeforeCommit.Load()
+		keep := func(ctx context.Context, key inbox.Key) error {
+			if messageKey(key) == row && w.isMarked() {
+				if err := w.keepRemainder(ctx); err != nil && !pipeline.MayCommitDespite(err) {
+					return fmt.Errorf("store the remaining parts: %w", err)
+				}
+			}
+			if outer == nil {
+				return nil
+			}
+			return (*outer)(ctx, key)
+		}
+		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&keep))
+		produced, err := next(msg)
+		if outcome, _ := d.Outcome(); w.hasRemainder.Load() && err == nil && outcome != delivery.Failed {
+			remainder, _ := w.remainder()
+			w.Host.Retire(remainder.Key)
+		}
+		return produced, err
+	}
+}
+
+// keepRemainder stores the remainder of a running message, in the transaction of ctx if there is one.
+func (w *Watcher) keepRemainder(ctx context.Context) error {
+	r, ok := w.remainder()
+	if !ok || w.Consumers.Parts == nil {
+		return nil
+	}
+	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+	p.Error = "a part of the message is processed, but its delivery has not finished"
+	err := w.Consumers.Parts.KeepRemainder(ctx, p, r.Details, remainderDelay)
+	if err == nil {
+		w.hasRemainder.Store(true)
+	}
+	return err
+}
+
+// FailRemainder records a failure in a separate row, if a part has finished the row from which the inbox
+// delivers the message. If moved is true, the delivery can be acked.
+func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
+	remainder, ok := w.remainder()
+	if !ok {
+		return false, nil
+	}
+	var state inbox.State
+	if err = w.Host.UntilAvailable(func() (err error) { state, err = w.Host.State(w.Entered.Key); return err }); state != inbox.StateHandled {
+		return false, err
+	}
+	if !inbox.Transient(cause) && w.Host.Fail(remainder, cause) == nil {
+		return true, nil
+	}
+	err = w.Host.UntilAvailable(func() (err error) { // a nack would not repeat the delivery
+		moved, err = w.Host.Requeue(remainder, cause)
+		if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, inbox.ErrInFlight) { // the latter follows an erasure
+			return nil
+		}
+		return err
+	})
+	return moved, err
+}

@@ -1,0 +1,210 @@
+package rewriting
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+)
+
+// Strategy is the [identity.Strategy] that finds the identity of a message with probes.
+type Strategy struct {
+	watcher *Watcher
+	// next runs the application's middlewares, and keeps a probe from the handler. It is nil outside a pipeline.
+	next      message.HandlerFunc
+	lastProbe *delivery.Probe // nil if no probe has run
+	rechecked bool            // Taken has tried to probe
+}
+
+// NewStrategy returns the strategy for the delivery of w. If next is nil, the strategy does not probe.
+func NewStrategy(w *Watcher, next message.HandlerFunc) *Strategy {
+	return &Strategy{watcher: w, next: next}
+}
+
+// Waiting implements [identity.Strategy]. It probes if the middlewares have changed an identity, or if an
+// idempotency key may depend on them. Any key may do so until a message has passed them in this process.
+func (s *Strategy) Waiting(ctx context.Context) identity.Record {
+	w, r := s.watcher, *s.watcher.Entered
+	untested := w.Consumers.IdempotencyKey != nil && !r.Changes.SameID.Load()
+	if r.Changes.ID.Load() || w.isMarked() || untested || r.KeyNeedsMiddlewares(ctx) {
+		return s.probed(ctx)
+	}
+	return r
+}
+
+// Paused implements [identity.Strategy].
+func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r identity.Record, duplicate bool, err error) {
+	r = s.Waiting(ctx)
+	if duplicate = known(r.Message()); duplicate && s.lastProbe == nil { // a wrong identity would lose the message
+		r = s.probed(ctx)
+		duplicate = known(r.Message())
+	}
+	if duplicate && (s.lastProbe == nil || !s.lastProbe.Passed) { // a middleware may still change the ID
+		return r, false, delivery.ErrPaused
+	}
+	return r, duplicate, nil
+}
+
+// Queued implements [identity.Strategy].
+func (s *Strategy) Queued(ctx context.Context, r identity.Record) identity.Record {
+	r = s.withOrigin(ctx, r).Distinct()
+	if s.mayRecheck() && r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
+		r.Details.IDs = delivery.IDsUnknown // only a probe can show that a differing copy is the same message
+	}
+	return r
+}
+
+func (s *Strategy) mayRecheck() bool { return s.next != nil && s.lastProbe == nil && !s.rechecked }
+
+// Taken implements [identity.Strategy].
+func (s *Strategy) Taken(ctx context.Context, r identity.Record, taken error) identity.Record {
+	if !s.mayRecheck() {
+		return r.Apart(taken)
+	}
+	s.rechecked = true
+	return s.withOrigin(ctx, s.probed(ctx)).Distinct()
+}
+
+// Failed implements [identity.Strategy].
+func (s *Strategy) Failed(ctx context.Context) identity.Record {
+	return s.withOrigin(ctx, s.confirmed(ctx))
+}
+
+// confirmed returns the record with the identity that the inbox stage computed in the latest run.
+// If that run failed earlier, the identity is unchanged.
+//
+// A failed run does not show whether an ID belongs to the whole message or to its first part. confirmed
+// probes to find out.
+func (s *Strategy) confirmed(ctx context.Context) identity.Record {
+	r := *s.watcher.Entered
+	key, ok := r.Delivery.Confirmed()
+	if !ok {
+		return s.unverified(r)
+	}
+	r.Details.PassedOn = r.Delivery.Result().PassedOn
+	id, seen, known := key.MessageID, r.Delivery.Parts(), partsOf(r)
+	if len(seen) > len(known) {
+		known = seen
+	}
+	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
+	if known == nil && (ownID || id == r.Details.InnerID && r.Details.KeyConfirmed) && !s.watcher.isSplitting() {
+		return withParts(r, key, nil)
+	}
+	if len(known) < 2 && identity.ValidID(id) {
+		known = []string{id}
+	}
+	d := s.probeFailed(ctx)
+	if d == nil {
+		return withParts(r, key, known)
+	}
+	r.Details.PassedOn = true
+	probed, _ := d.Confirmed()
+	switch parts := d.Parts(); {
+	case parts == nil && (seen != nil || probed.MessageID != id): // the middlewares do not repeat their result
+		return withParts(r, key, known)
+	case parts != nil && ownID: // the row's ID must not depend on which part has failed
+		return withParts(r, probed, parts)
+	default:
+		return withParts(r, key, parts)
+	}
+}
+
+func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.Record {
+	if r = r.WithOrigin(ctx); r.Delivery.Stored != nil || delivery.UnreadableIn(ctx) != nil || !r.Provisional() {
+		return r
+	}
+	if r.Changes.AllIDs() {
+		// The middlewares have not run far enough to reveal this message's ID, and different
+		// messages can share the delivered ID.
+		r.Distinction = r.ContentDigest()
+	}
+	return s.unverified(r)
+}
+
+// unverified returns the record of a message that has not reached the inbox stage.
+func (s *Strategy) unverified(r identity.Record) identity.Record {
+	id := identity.OfRow(r.Key.MessageID, r.Details.Origin)
+	if r.Details.Parts == "" && identity.ValidID(id) && s.watcher.isSplitting() {
+		r.Details.Parts, r.Details.KeyConfirmed, r.Distinction = encodeParts(id), false, r.ContentDigest()
+	}
+	return r
+}
+
+// Duplicate implements [identity.Strategy]. A processed or canceled inner ID does not make the message a duplicate,
+// because it may be that of the first part.
+func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inbox.Key, bool) {
+	key, delivered := r.Message(), s.watcher.Entered.Key
+	if r.Distinction == "" && !r.Delivery.Result().FailedInside && known(key) {
+		return key, true
+	}
+	if r.Distinct().Key.MessageID != r.Key.MessageID && known(key) { // it was canceled or erased under its generated ID
+		return key, true
+	}
+	if !slices.Contains(partsOf(r), delivered.MessageID) {
+		return key, false
+	}
+	state, _ := s.watcher.Host.State(delivered) // after an error, the message is kept
+	return delivered, state == inbox.StateCanceled
+}
+
+// Bury implements [identity.Strategy]. A message whose known parts are processed is kept, because it may have
+// further parts. Its hook does not run, because it may have none.
+func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Record, bool) error) error {
+	unprocessed := func(key inbox.Key) bool { return !s.watcher.Host.Known(key) }
+	if keys := partKeys(r); !hasHook || len(keys) == 0 || slices.ContainsFunc(keys, unprocessed) {
+		err := write(forDeadHook(r, mayBeSplit(r)), false)
+		if !errors.Is(err, delivery.ErrDuplicate) || !mayBeSplit(r) {
+			return err
+		}
+	}
+	return write(forDeadHook(r, false), true)
+}
+
+// forDeadHook is like [identity.Record.ForDeadHook]. If whole is set, a message that may be split counts as whole,
+// because the hook could otherwise compensate for a processed message.
+func forDeadHook(r identity.Record, whole bool) identity.Record {
+	r = r.Distinct()
+	row, id, parts := r.Key.MessageID, r.Message().MessageID, partsOf(r)
+	if whole {
+		id = identity.OfRow(row, r.Details.Origin)
+	}
+	r = r.ForDeadHook(id)
+	prefix, _ := identity.CutDigest(row)
+	own := slices.IndexFunc(parts, func(id string) bool { return inbox.Clean(id, identity.MaxPrefix) == prefix })
+	if r.Details.FormerID == "" && own >= 0 && parts[own] != row { // the message's other rows have that ID in common
+		r.Details.FormerID = parts[own]
+	}
+	return r
+}
+
+// Repeats implements [identity.Strategy].
+func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue) []*identity.Overdue {
+	r := s.watcher.Entered
+	changesIDs := r.Changes.ID.Load()
+	if len(equal) > 0 && !changesIDs {
+		return equal
+	}
+	// The metadata can differ in a timestamp, or in an entry from which a middleware derives the identity.
+	presumed := known
+	if changesIDs {
+		presumed = equal
+	}
+	if slices.ContainsFunc(presumed, func(m *identity.Overdue) bool { return m.Slow.Load() }) {
+		return presumed
+	}
+	key, identified := s.peekKey(ctx, known[len(known)-1])
+	if r.Delivery.MissedAckDeadline() {
+		for _, m := range presumed {
+			m.Slow.Store(true)
+		}
+	}
+	if !identified {
+		return presumed
+	}
+	return slices.DeleteFunc(known, func(m *identity.Overdue) bool { return m.Key != key })
+}

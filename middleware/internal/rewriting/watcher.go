@@ -1,0 +1,198 @@
+package rewriting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/middleware/internal/bounded"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// storeTimeout limits a lookup or a probe that continues after the delivery's context is canceled.
+const storeTimeout = 30 * time.Second
+
+// Consumers is the state that the deliveries of one middleware.Attempts share.
+type Consumers struct {
+	identity.Functions
+	// Parts and ReadCopy are nil for a custom store.
+	Parts    identity.PartStore
+	ReadCopy identity.CopyReader
+
+	marked                sync.Map // by consumer
+	markReads, markWrites throttle
+	// unconfirmed has the processed messages that Config.Strict keeps, because they may have further parts.
+	unconfirmed bounded.Map[inbox.Key, bool]
+}
+
+// Host is the middleware.Attempts of a delivery.
+type Host interface {
+	// State returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "".
+	State(key inbox.Key) (inbox.State, error)
+	// Known reports whether key is known to be processed or accepted.
+	Known(key inbox.Key) bool
+	// UntilAvailable repeats call until it succeeds or the delivery ends.
+	UntilAvailable(call func() error) error
+	// LogUnrecorded logs err, unless it is nil.
+	LogUnrecorded(err error, operation string)
+
+	// CountBeforeStart counts the delivery in advance if the policy requires that, and returns the count or 0.
+	CountBeforeStart() int
+	// Uncount reverts CountBeforeStart.
+	Uncount()
+	// Fail counts a failure of r, and stores r as retrying or dead. It returns nil if the delivery can be acked.
+	Fail(r identity.Record, cause error) error
+	// Requeue stores r in the retry queue without counting a failure, and reports whether it did.
+	Requeue(r identity.Record, cause error) (bool, error)
+	// Retire deletes a row of the retry queue.
+	Retire(key inbox.Key)
+}
+
+// Watcher looks for changed IDs and parts in one delivery. It never runs the application's middlewares itself.
+type Watcher struct {
+	Consumers *Consumers
+	Host      Host
+	// Entered and Context describe the delivery before the application's middlewares.
+	Entered *identity.Record
+	Context context.Context
+
+	assumed      bool        // the message counts as if its consumer were marked
+	hasRemainder atomic.Bool // keepRemainder has succeeded
+}
+
+// InRow reports whether the row of a stored message needs [Strategy].
+func InRow(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
+
+// Found reports whether the delivery needs [Strategy].
+func (w *Watcher) Found() bool {
+	stored := w.Entered.Delivery.Stored
+	return w.Entered.Changes.ID.Load() || stored != nil && InRow(stored) || w.isSplitting() || w.isRewritten()
+}
+
+func (w *Watcher) isSplitting() bool { return w.assumed || w.isMarked() }
+
+// isRewritten reports whether the message has reached the inbox stage in parts, or under an ID that is not its own.
+func (w *Watcher) isRewritten() bool {
+	r, d := w.Entered, w.Entered.Delivery
+	key, confirmed := d.Confirmed()
+	id := key.MessageID
+	own := id == r.Key.MessageID || id == d.Entry().Key.MessageID || r.Details.DeliveredID != "" && id == r.Details.DeliveredID
+	return confirmed && (!own || d.Parts() != nil)
+}
+
+// Run calls next, which runs the application's middlewares and the handler.
+func (w *Watcher) Run(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+	d := w.Entered.Delivery
+	if d.Stored != nil {
+		next = w.keepingRemainder(next)
+	}
+	produced, err := next(msg)
+	w.observe(d)
+	return produced, err
+}
+
+// observe warns once per consumer if a middleware changes message IDs.
+func (w *Watcher) observe(d *delivery.Delivery) {
+	w.observeSplit(d)
+	if w.Entered.Changes.Observe(d) {
+		key, _ := d.Confirmed()
+		identity.LogIDChanged.Log(w.Consumers.Logger, fields(key))
+	}
+}
+
+// CheckFailure runs after a failure, and finds out whether a processed ID makes the message a duplicate.
+func (w *Watcher) CheckFailure(cause error) error {
+	// The row of an accepted message is finished, so a nack would not repeat the delivery.
+	d := w.Entered.Delivery
+	switch finished := w.Entered.Key.Claim != nil && d.Result().PassedInside; {
+	case finished:
+		return w.Host.UntilAvailable(w.checkMiddlewareFailure)
+	case inbox.Transient(cause) && !errors.Is(cause, pipeline.ErrNacked):
+		return nil
+	case d.Result().FailedInside:
+		w.RefreshMark()
+		return nil
+	}
+	err := w.checkMiddlewareFailure()
+	w.Host.LogUnrecorded(err, "count")
+	return err
+}
+
+func (w *Watcher) checkMiddlewareFailure() error {
+	c, key := w.Consumers, messageKey(w.Entered.Key)
+	if err := w.LoadMark(storeTimeout); err != nil || w.isMarked() {
+		return err
+	}
+	committed, err := w.failedAfterCommit()
+	if committed {
+		if identity.LogFailedAfterCommit.Log(c.Logger, fields(key)); c.keepsCommitted() {
+			c.unconfirmed.Set(key, true) // a redelivery can fail before it reaches the handler
+		}
+	}
+	if _, kept := c.unconfirmed.Get(key); kept {
+		w.assumed = true
+	}
+	return err
+}
+
+// keepsCommitted reports whether Config.Strict keeps a message whose middleware fails after the commit. Only an
+// application that accepts changed IDs can split messages under Strict.
+func (c *Consumers) keepsCommitted() bool {
+	return identity.LogFailedAfterCommit.Rejected(c.Logger) && !identity.LogIDChanged.Rejected(c.Logger)
+}
+
+// MayHaveParts reports whether a message that has passed the inbox stage may have further parts.
+func (w *Watcher) MayHaveParts() bool {
+	return w.isRewritten() || w.Consumers.keepsCommitted() || w.LoadMark(storeTimeout) != nil || w.isMarked()
+}
+
+// failedAfterCommit reports whether a middleware has failed after the message was processed or skipped under its own ID.
+func (w *Watcher) failedAfterCommit() (bool, error) {
+	d := w.Entered.Delivery
+	key, _ := d.Confirmed()
+	if !d.Result().PassedInside || key.MessageID != w.Entered.Key.MessageID {
+		return false, nil
+	}
+	if state, err := w.Host.State(w.Entered.Key); err != nil || state != "" {
+		return state == inbox.StateHandled, err
+	}
+	return w.Host.Known(key), nil // a joined transaction has not committed
+}
+
+// IsStored reports whether msg repeats a record that is retrying or dead under an ID from the application's
+// middlewares, and returns that key. It runs inside those middlewares.
+func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, err error) {
+	ctx := msg.Context()
+	d := delivery.In(ctx)
+	if d == nil || !d.KeepIdentical || c.OnlyUUID && msg.UUID == d.Entry().UUID || c.ReadCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+		return key, false, nil
+	}
+	key = c.Key(msg)
+	if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil { // the ordering lookup has checked the delivered ID
+		return key, false, nil
+	}
+	row, err := c.ReadCopy(uow.Detach(ctx), key)
+	if err != nil {
+		return key, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	}
+	return key, row.Message != nil && introspect.IsSavedRecord(ctx, row.KafkaValues), nil
+}
+
+func fields(key inbox.Key) watermill.LogFields {
+	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
+}
+
+func messageKey(key inbox.Key) inbox.Key {
+	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
+}

@@ -1,0 +1,55 @@
+package recurring
+
+import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+
+var (
+	logUnavailable = logline.Error{
+		Event:   "recurring_unavailable",
+		Message: "Recurring message cannot be scheduled",
+		Detail:  "The table outbox_messages_schedules cannot be used, so no tick is sent. The schedule starts as soon as the table is available.",
+		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
+	}
+	// Logged at most once a minute.
+	logFailed = logline.Error{
+		Event:   "recurring_failed",
+		Message: "Recurring message could not be appended",
+		Detail:  "Checking the schedule or appending a tick failed, and is retried with backoff.",
+		Remedy:  "Check the database.",
+	}
+	// Follows recurring_unavailable or recurring_failed.
+	logRecovered = logline.Info{
+		Event:   "recurring_recovered",
+		Message: "Recurring message is scheduled again",
+	}
+	logSkipped = logline.Info{
+		Event:   "recurring_ticks_skipped",
+		Message: "WARNING: missed ticks were skipped",
+		Detail:  "The ticks from first_skipped until before first_sent are not sent.",
+		Remedy:  "To send more missed ticks, raise Recurring.CatchUp.",
+	}
+	logConflict = logline.Info{
+		Event:   "recurring_tick_conflict",
+		Message: "WARNING: tick conflicts with an outbox message",
+		Detail:  "The outbox already has this tick with another payload, or the tick was canceled. This schedule's message is not sent.",
+		Remedy:  "If another service has a schedule with this name and topic, rename one of them. If the cause names a former service name, delete that row from outbox_messages_schedules.",
+	}
+	// Also logged if the time zone has changed.
+	logChanged = logline.Info{
+		Event:   "recurring_expression_changed",
+		Message: "Recurring message has a new expression",
+		Detail:  "It applies from the time in since, and does not catch up.",
+	}
+	// Strict: No effect, because failing a delivery would not make it safer.
+	logNoDefinitions = logline.Risk{
+		Event:   "recurring_definitions_unavailable",
+		Message: "WARNING: changes to schedules cannot be detected",
+		Detail:  "The table outbox_messages_recurring of migration 4 cannot be used. Ticks are sent, but a changed expression or Config.Service can send past ticks.",
+		Remedy:  "Run `watermill-inbox migrate up`, and grant the privileges that `watermill-inbox check` prints.",
+	}
+	logAhead = logline.Info{
+		Event:   "recurring_ahead_of_clock",
+		Message: "WARNING: schedule is ahead of the database clock",
+		Detail:  "The database's clock has moved back. No tick is sent until it passes done_until.",
+		Remedy:  "Check the clock. If it is correct now, delete the schedule's rows from outbox_messages_schedules.",
+	}
+)

@@ -1,0 +1,93 @@
+package recurring
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Store holds the progress of schedules: the time up to which their ticks have been sent or skipped.
+// Each service has a separate progress, whose name is "service/schedule", or "schedule" without a
+// service name.
+type Store interface {
+	// progress returns the store's clock and a progress, which is zero if it has not been started.
+	progress(ctx context.Context, name string) (now, done time.Time, err error)
+	// start sets a progress, unless it has been started.
+	start(ctx context.Context, name string, done time.Time) error
+	// advance sets the progress of all names to last and calls fn, in one transaction, if all are
+	// before first. It reports whether it did so.
+	advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error)
+	// definitions returns how each service defines a schedule. It returns [errors.ErrUnsupported] if
+	// the store cannot hold definitions.
+	definitions(ctx context.Context, schedule string) ([]definition, error)
+	// define stores or replaces a definition.
+	define(ctx context.Context, schedule string, d definition) error
+}
+
+// InTables returns the store in the tables outbox_messages_schedules and outbox_messages_recurring.
+func InTables(work *uow.UnitOfWork) Store {
+	return tables{optional.New(work, "recurring.sql"), optional.New(work, "recurring_definitions.sql")}
+}
+
+// tables has two features, because the second table belongs to a later migration.
+type tables struct{ schedules, recurring *optional.Feature }
+
+func (t tables) progress(ctx context.Context, name string) (now, done time.Time, err error) {
+	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
+		var clock, until storage.Time
+		err := scan(&clock, &until)
+		now, done = clock.UTC(), until.UTC()
+		return struct{}{}, err
+	})
+	return now, done, err
+}
+
+func (t tables) start(ctx context.Context, name string, done time.Time) error {
+	return t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string))
+		return err
+	}, uow.At(sql.LevelReadCommitted))
+}
+
+var errOvertaken = errors.New("another replica has advanced the schedule")
+
+func (t tables) advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error) {
+	err := t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		for _, name := range slices.Sorted(slices.Values(names)) { // the order prevents deadlocks
+			if changed, err := tx.Exec(ctx, "advance", name, first.UnixMicro(), last.UnixMicro()); err != nil {
+				return err
+			} else if changed == 0 {
+				return errOvertaken
+			}
+		}
+		return fn(ctx)
+	}, uow.At(sql.LevelReadCommitted))
+	if errors.Is(err, errOvertaken) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (t tables) definitions(ctx context.Context, schedule string) ([]definition, error) {
+	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, func(scan sqlrun.Scan) (d definition, err error) {
+		var since storage.Time
+		err = scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
+		d.since = since.UTC()
+		return d, err
+	})
+}
+
+func (t tables) define(ctx context.Context, schedule string, d definition) error {
+	var since any
+	if !d.since.IsZero() {
+		since = d.since.UnixMicro()
+	}
+	return t.recurring.Exec(ctx, "define", []any{schedule, d.name, d.cron, d.zone, d.topic, d.payload, since}, uow.At(sql.LevelReadCommitted))
+}

@@ -1,0 +1,176 @@
+// Package recurring appends a message to the outbox at each tick of a cron expression.
+//
+// Replicas need no leader. A replica appends ticks in the same transaction in which it advances the
+// schedule's stored progress, and only one replica can advance the progress past a tick.
+package recurring
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// The metadata keys of a recurring message.
+const (
+	MetadataSchedule = "watermill-inbox-schedule"
+	MetadataTick     = "watermill-inbox-tick"
+)
+
+const (
+	// grace is the age at which a late tick counts as missed.
+	grace = time.Minute
+	// recheck limits a sleep, because the database's clock can differ from the process's timers.
+	recheck = time.Minute
+	// maxBackoff is well below grace, so that the backoff does not turn a late tick into a missed one.
+	maxBackoff = 5 * time.Second
+	// stepTimeout limits the database work for one check of a schedule.
+	stepTimeout = 30 * time.Second
+)
+
+// Outbox is the part of an outbox store that a [Schedule] uses.
+type Outbox interface {
+	Stage(ctx context.Context, topic string, messages ...*message.Message) error
+}
+
+// Schedule is a validated recurring message.
+type Schedule struct {
+	Name     string
+	Cron     *Cron
+	Topic    string
+	Payload  []byte
+	Metadata message.Metadata
+	CatchUp  int // at least 1
+
+	Service    string
+	NewService bool // the service has not run the schedule under another name
+
+	Outbox Outbox
+	Store  Store
+	Logger watermill.LoggerAdapter
+
+	own     definition
+	carried []time.Time // unsent ticks of both the previous and the current expression; see follow
+	running bool        // the check for a changed expression is done
+	warned  bool        // see warnOfPayload
+
+	idPrefix string // set only by Simulate
+}
+
+// Message returns the message for a tick. Its ID is a version 8 UUID, because some transports limit
+// IDs to 36 characters. Replicas of different releases and service names must derive the same ID.
+func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message {
+	instant := tick.UTC().Format(time.RFC3339)
+	id := sha256.Sum256([]byte(s.idPrefix + s.Name + "\x00" + instant))
+	id[6], id[8] = id[6]&0x0f|0x80, id[8]&0x3f|0x80
+	msg := message.NewMessageWithContext(ctx, fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16]), slices.Clone(s.Payload))
+	maps.Copy(msg.Metadata, s.Metadata)
+	msg.Metadata[MetadataSchedule], msg.Metadata[MetadataTick] = s.Name, instant
+	return msg
+}
+
+// Run sends the schedule's ticks until ctx is canceled. It retries after errors.
+func (s *Schedule) Run(ctx context.Context) {
+	var backoff time.Duration // 0 unless the last step failed
+	var logged time.Time
+	var unsupported, ahead bool
+	for ctx.Err() == nil {
+		now, done, err := s.step(ctx)
+		if err == nil {
+			if backoff > 0 {
+				logRecovered.Log(s.Logger, nil)
+			}
+			wasAhead := ahead
+			if ahead = done.Sub(now) > grace; ahead && !wasAhead {
+				logAhead.Log(s.Logger, watermill.LogFields{"done_until": done.Format(time.RFC3339)})
+			}
+			backoff = 0
+			timeutil.Sleep(ctx, s.wait(now, done))
+			continue
+		}
+		wasUnsupported := unsupported && backoff > 0
+		switch unsupported = errors.Is(err, errors.ErrUnsupported); {
+		case ctx.Err() != nil:
+		case unsupported && !wasUnsupported:
+			logUnavailable.Log(s.Logger, err, nil)
+		case !unsupported && (backoff == 0 || time.Since(logged) >= time.Minute):
+			logged = time.Now()
+			logFailed.Log(s.Logger, err, nil)
+		}
+		backoff = min(max(2*backoff, 250*time.Millisecond), maxBackoff)
+		timeutil.Sleep(ctx, backoff)
+	}
+}
+
+// wait returns the time from now until the schedule must be checked again.
+func (s *Schedule) wait(now, done time.Time) time.Duration {
+	next := s.Cron.Next(done)
+	if next.IsZero() {
+		return recheck
+	}
+	return min(max(next.Sub(now), time.Millisecond), recheck)
+}
+
+// step appends the ticks that are due. It returns the current time on the database's clock, and the
+// time up to which it knows that all ticks are sent or skipped.
+func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	p, err := s.read(ctx)
+	if now, done = p.now, p.done; err != nil {
+		return now, done, err
+	}
+	read := time.Now()
+	ticks := slices.Concat(s.carried, s.due(now, done))
+	if len(ticks) == 0 {
+		// Record that the time has passed. Without a stored definition, a changed expression would
+		// otherwise find missed ticks in all the time since the last tick. The margin leaves recent
+		// ticks to the replicas that already have the changed expression.
+		if until := now.Add(-grace).Truncate(time.Second); until.After(done) {
+			_, err = s.Store.advance(ctx, p.names, until, until, func(context.Context) error { return nil })
+		}
+		return now.Add(time.Since(read)), done, err
+	}
+	first, last := ticks[0], ticks[len(ticks)-1]
+	advanced, err := s.Store.advance(ctx, p.names, first, last, func(ctx context.Context) error {
+		var messages []*message.Message
+		for _, tick := range ticks {
+			if !p.isSent(tick) {
+				messages = append(messages, s.Message(ctx, tick))
+			}
+		}
+		// Retrying a conflict would block the schedule. Stage has appended the other ticks.
+		err := s.Outbox.Stage(ctx, s.Topic, messages...)
+		if errors.Is(err, outboxstore.ErrConflict) {
+			logConflict.Log(s.Logger, watermill.LogFields{"cause": err.Error()})
+			return nil
+		}
+		return err
+	})
+	if !advanced { // another replica was first, but it may not have sent the later ticks
+		return now.Add(time.Since(read)), first, err
+	}
+	if skipped := s.Cron.Next(done); skipped.Before(first) {
+		logSkipped.Log(s.Logger, watermill.LogFields{"first_skipped": skipped.Format(time.RFC3339), "first_sent": first.Format(time.RFC3339)})
+	}
+	return now.Add(time.Since(read)), last, nil
+}
+
+// due returns the ticks to send: all that are less than grace late, or the last CatchUp ticks if
+// those are more.
+func (s *Schedule) due(now, done time.Time) []time.Time {
+	late := s.Cron.last(int(grace/time.Second), latest(done, now.Add(-grace)), now)
+	if len(late) >= s.CatchUp {
+		return late
+	}
+	return s.Cron.last(s.CatchUp, done, now)
+}
