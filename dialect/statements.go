@@ -26,9 +26,9 @@ type contents struct {
 //
 // Never remove an entry. Custom dialects written for any earlier release must keep working.
 //
-// To add a statement, list it as optional, write it for the databases that need it, and run it only
-// if the dialect has it. For examples, see find_first in inboxstore/dedup.go and before_purge in
-// inboxstore/retention_statements.go. State beside the entry why it is optional: some databases need several
+// To add a statement, list it as optional, write it for the databases that need it, and choose it in
+// the constructor of the component that runs it. For an example, see newSQLDedup in
+// inboxstore/dedup.go. State beside the entry why it is optional: some databases need several
 // statements for the work, some need a setting first, or older dialects lack it.
 //
 // To change a statement's arguments or results, add a statement with a new name and make the stores

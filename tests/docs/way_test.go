@@ -17,7 +17,7 @@ import (
 // The way of a message can be followed in the code: every step of the listing names a file that is there, and the functions or
 // types in it.
 func TestWayOfAMessageIsInTheCode(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "CONTRIBUTING.md"))
+	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
 	require.NoError(t, err)
 	_, way, found := strings.Cut(string(text), "## Message flow\n")
 	require.True(t, found)
@@ -30,12 +30,14 @@ func TestWayOfAMessageIsInTheCode(t *testing.T) {
 		assert.Regexp(t, `\b`+step[1]+` \w`, figure, "the figure lacks a step of the listing")
 		assert.NotEmpty(t, places(step[0]), "step %s names no file and function", step[1])
 	}
-	named := places(string(text)) // those of the failures as well
+	notes, err := os.ReadFile(filepath.Join(root, "CONTRIBUTING.md"))
+	require.NoError(t, err)
+	named := places(string(text) + string(notes)) // those of the failures as well
 	require.Greater(t, len(named), len(steps))
 	for _, place := range named {
 		declared := declarations(t, place.file)
 		for _, name := range place.names {
-			assert.Contains(t, declared, name, "CONTRIBUTING.md looks for it in %s", place.file)
+			assert.Contains(t, declared, name, "ARCHITECTURE.md or CONTRIBUTING.md looks for it in %s", place.file)
 		}
 	}
 }
