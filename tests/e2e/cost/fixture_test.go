@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -104,7 +105,7 @@ func (f *fixture) statement(ctx context.Context, statement string, args ...any) 
 		if !tx.Has(name) {
 			return nil
 		}
-		return tx.Each(ctx, name, args, func(uow.Rows) error { return nil })
+		return tx.Each(ctx, name, args, func(sqlrun.Scan) error { return nil })
 	}))
 }
 
