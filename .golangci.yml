@@ -66,12 +66,12 @@ linters:
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
             - github.com/watermill-inbox/watermill-inbox/internal/base
-        dialect:
+        dialect: # and the one helper that it needs: neither has a dependency
           list-mode: strict
-          files: ["**/dialect/**", "!$test"]
+          files: ["**/dialect/**", "**/internal/base/introspect/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/base/introspect
         conn:
           list-mode: lax
           files: ["**/internal/conn/**", "!$test"]
@@ -163,12 +163,13 @@ linters:
 
         dependencies: # of the packages that every service links
           list-mode: strict
-          files: ["**/internal/base/**", "**/internal/conn/**", "**/internal/tables/**", "**/internal/consume/**", "**/inboxstore/**", "**/outboxstore/**", "**/middleware/**", "**/router/*.go", "**/router/internal/**", "**/console/*.go", "!**/examples/**", "!$test"]
+          files: ["**/internal/base/**", "**/internal/conn/**", "**/internal/tables/**", "**/internal/consume/**", "**/internal/modapi/**", "**/inboxstore/**", "**/outboxstore/**", "**/middleware/**", "**/router/*.go", "**/router/internal/**", "**/console/*.go", "!**/examples/**", "!$test"]
           allow:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/
             - github.com/ThreeDotsLabs/watermill$
             - github.com/ThreeDotsLabs/watermill/
+            - github.com/jmoiron/sqlx
             - github.com/adhocore/gronx
             - github.com/cenkalti/backoff/v5
             - github.com/sony/gobreaker # the errors of Watermill's CircuitBreaker
@@ -183,7 +184,7 @@ linters:
           deny:
             - {pkg: unsafe, desc: add a probe to internal/base/introspect}
         nobody-imports-router:
-          files: ["$all", "!**/router/**", "!**/examples/**", "!**/cmd/**", "!**/tests/**", "!**/uow/wmsqlv4/*_test.go", "!**/internal/transport/*_test.go"]
+          files: ["$all", "!**/router/**", "!**/examples/**", "!**/cmd/**", "!**/tests/**", "!**/uow/wmsqlv4/*_test.go", "!**/internal/consume/transport/*_test.go"]
           deny:
             - pkg: github.com/watermill-inbox/watermill-inbox/router
               desc: the router is put together from the other packages and known to programs only

@@ -96,7 +96,7 @@ func describeJSON(t *testing.T) (blocks []string) {
 		if i := slices.IndexFunc(objects, matches); i >= 0 {
 			return reference.Link(objectTitle(objects[i]))
 		}
-		for _, file := range reference.Parse(t, "internal/"+pkg+"/*.go", "../../internal/"+pkg+"/*.go") {
+		for _, file := range reference.Parse(t, "internal/"+pkg+"/*.go", "../../internal/*/"+pkg+"/*.go") {
 			structs := reference.Structs(file)
 			if i := slices.IndexFunc(structs, matches); i >= 0 {
 				objects = append(objects, structs[i])

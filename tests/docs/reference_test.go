@@ -171,10 +171,11 @@ func number(object types.Object) string {
 func TestReferenceLogEvents(t *testing.T) {
 	var index, risks, events []string
 	var previous string
+	layer := regexp.MustCompile(`^(internal/\w+|router/internal)/`) // means nothing to users
 	for _, line := range declaredLogLines(t) {
 		if line.directory != previous {
 			previous = line.directory
-			heading := "Events of " + strings.ReplaceAll(line.directory, "internal/", "")
+			heading := "Events of " + strings.ReplaceAll(layer.ReplaceAllString(line.directory, ""), "internal/", "")
 			index = append(index, "- "+reference.Link(heading))
 			events = append(events, "## "+heading)
 		}
