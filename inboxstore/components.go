@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -16,6 +17,7 @@ type components struct {
 	origin    any
 	queue     queueComponent
 	retries   retriesComponent
+	ordering  delivery.Lanes
 	listeners *listeners
 	public    publicStore // the store itself, without the application's wrappers
 }

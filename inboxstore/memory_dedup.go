@@ -88,21 +88,6 @@ func (m *Memory) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, er
 	return m.queue.tryBegin(ctx, key)
 }
 
-// tryBegin fences a message that this queue delivers, and deduplicates any other message.
-func (q *memoryQueue) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-	if err := key.Validate(); err != nil {
-		return inbox.InFlight, err
-	}
-	conn, err := q.work.Conn(ctx)
-	if err != nil {
-		return inbox.InFlight, err
-	}
-	if c := claimOf(q.dedup.origin(), key); c != nil {
-		return q.fence(ctx, key, c)
-	}
-	return q.dedup.begin(ctx, conn, key)
-}
-
 func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (inbox.Outcome, error) {
 	row, outcome, err := d.take(ctx, conn, key)
 	if errors.Is(err, errLockWait) {

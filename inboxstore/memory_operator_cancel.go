@@ -153,7 +153,7 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 	return state, err
 }
 
-// reserveRetry inserts the inbox rows of a message in the retry queue, as Store.cancelPending does.
+// reserveRetry inserts the inbox rows of a message in the retry queue, as sqlOperator.cancelPending does.
 func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange) error {
 	row, err := o.retryRow(change)
 	if row == nil {
@@ -163,7 +163,7 @@ func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange)
 	return c.reserve(row, func(key inbox.Key) error { return o.reserveKey(ctx, change, key) })
 }
 
-// reserveKey is like [Store.reserveKey].
+// reserveKey is like [sqlOperator.reserveKey].
 func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, key inbox.Key) error {
 	row, outcome, err := o.dedup.take(ctx, change.conn, key)
 	switch {

@@ -248,7 +248,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	}
 }
 
-// recordErased inserts the inbox rows of a message that has none, as Store.cancelErased does, and
+// recordErased inserts the inbox rows of a message that has none, as eraser.cancelErased does, and
 // returns the row with its ID. The caller holds the lock.
 func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
 	keys := []inbox.Key{{Consumer: c.consumer, MessageID: c.id, Tenant: tenant}}

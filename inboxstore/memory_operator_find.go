@@ -196,7 +196,7 @@ func (r *record) fact(queue, state string) fact {
 	}}
 }
 
-// reusedOf behaves like Store.reusedOf.
+// reusedOf behaves like sqlFacts.reusedOf.
 func (o *memoryOperator) reusedOf(consumer, id string, limit int) []holder {
 	var found []holder
 	for row := range o.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {

@@ -23,7 +23,7 @@ func (m *Memory) Resume(ctx context.Context, consumer string) (changed bool, err
 	return m.operator.resume(ctx, consumer)
 }
 
-// resume is like [Store.resume].
+// resume is like [sqlOperator.resume].
 func (o *memoryOperator) resume(ctx context.Context, consumer string) (changed bool, err error) {
 	list, err := o.pauses.Pauses(ctx)
 	if err != nil {

@@ -64,7 +64,7 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 const acceptedHead = "\x00"
 
 // head returns the ID of the first unprocessed message with the ordering key of p, like
-// [Store.head]. The caller holds the lock.
+// [sqlOrdering.head]. The caller holds the lock.
 func (o *memoryOrdering) head(p inbox.Postponed) string {
 	if p.OrderingKey == "" {
 		return ""
@@ -137,7 +137,7 @@ func (o *memoryOrdering) Lane(_ context.Context, p inbox.Postponed, details deli
 // Summarize reads nothing, because a Memory has no query to save.
 func (*memoryOrdering) Summarize(context.Context, string) delivery.Summary { return delivery.Summary{} }
 
-// mergeKeys changes ordering keys as [Store.findLane] does, and reports whether p has a merged key. The caller
+// mergeKeys changes ordering keys as [sqlOrdering.findLane] does, and reports whether p has a merged key. The caller
 // holds the lock.
 func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details) (merge bool) {
 	var keyed []*memoryRetry

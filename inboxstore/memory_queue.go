@@ -51,7 +51,7 @@ func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 	return q.byConsumer[consumer]
 }
 
-// wakeLocked is like wakeConsumer, but creates no queue. The caller holds the lock.
+// wakeLocked is like listeners.wake, but creates no queue. The caller holds the lock.
 func (q *memoryQueue) wakeLocked(consumer string) {
 	q.byConsumer[consumer].WakeUp()
 	q.listeners.wakeRetries(consumer)

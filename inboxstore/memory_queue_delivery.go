@@ -102,7 +102,7 @@ func (q *memoryQueue) handled(consumer string, seq int64) {
 	}
 }
 
-// start is like Store.start. It waits for the transactions that cancel or reschedule the message.
+// start is like sqlQueue.start. It waits for the transactions that cancel or reschedule the message.
 func (q *memoryQueue) start(ctx context.Context, held *claim) (current bool, _ error) {
 	id := identities(held.key)[0]
 	for {
@@ -153,7 +153,7 @@ func (q *memoryQueue) hasStarted(id identity, queue string) bool {
 	return row == nil || row.accepted == nil || row.accepted.started == row.accepted.lease.Receipt
 }
 
-// fence is like Store.fence, for one message.
+// fence is like sqlDedup.fence, for one message.
 func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *claim) (inbox.Outcome, error) {
 	c.begin()
 	fenced, err := q.lockAccepted(ctx, c)
@@ -244,4 +244,19 @@ func (q *memoryQueue) completeUnhandled(ctx context.Context, held *claim) error 
 		delete(q.records.failures, id)
 		delete(q.records.dead, id)
 	})
+}
+
+// tryBegin fences a message that this queue delivers, and deduplicates any other message.
+func (q *memoryQueue) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	if err := key.Validate(); err != nil {
+		return inbox.InFlight, err
+	}
+	conn, err := q.work.Conn(ctx)
+	if err != nil {
+		return inbox.InFlight, err
+	}
+	if c := claimOf(q.dedup.origin(), key); c != nil {
+		return q.fence(ctx, key, c)
+	}
+	return q.dedup.begin(ctx, conn, key)
 }

@@ -201,7 +201,7 @@ func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, fa
 	return buryErr
 }
 
-// requireFree behaves like [Store.requireFree].
+// requireFree behaves like [sqlDedup.requireFree].
 func (rs *memoryRetries) requireFree(ctx context.Context, key inbox.Key) error {
 	if err := unlessFresh(rs.queue.tryBegin(ctx, key)); err != nil {
 		return err

@@ -27,7 +27,7 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	defer rs.mu.Unlock()
 	id := identities(key)[0]
 	if row := rs.dedup.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
-		return 0, inbox.ErrInFlight // see Store.requireUnerased
+		return 0, inbox.ErrInFlight // see sqlFailures.requireUnerased
 	}
 	known := rs.records.failures[id]
 	if known == nil {
@@ -86,7 +86,7 @@ func (rs *memoryRetries) forget(id identity) {
 	delete(rs.records.failures, id)
 }
 
-// countPostponed behaves like [Store.countPostponed].
+// countPostponed behaves like [sqlFailures.countPostponed].
 func (rs *memoryRetries) countPostponed(ctx context.Context, p inbox.Postponed, opts callOptions) (attempts int, err error) {
 	if !opts.Uncounted {
 		return rs.fail(ctx, failureOf(p), opts)

@@ -85,7 +85,7 @@ func (t *memoryRecords) retryingOrDead(id identity) *record {
 	return nil
 }
 
-// copiesOfID behaves like [Store.copyIDs]. An empty consumer matches all. The caller holds the lock.
+// copiesOfID behaves like [sqlFacts.copyIDs]. An empty consumer matches all. The caller holds the lock.
 func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity) {
 	from, to := ident.CopyRange(messageID)
 	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(t.retrying)), maps.Keys(t.dead)) {
@@ -96,7 +96,7 @@ func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity
 	return found
 }
 
-// leaveBacklog is like [Store.leaveBacklog]. The caller holds the lock.
+// leaveBacklog is like [sqlFailures.leaveBacklog]. The caller holds the lock.
 func (t *memoryRecords) leaveBacklog(id identity) {
 	if r := t.retrying[id]; r != nil && strings.HasPrefix(r.orderingKey, rowformat.BacklogKeyPrefix) {
 		r.orderingKey = ""

@@ -121,7 +121,7 @@ type EditedRow struct {
 // of the saved original. ReadEdited returns [ErrNoRow] if there is no such row.
 func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	if err := s.Validate(); err != nil {
-		return EditedRow{}, errors.Join(err, ErrNoRow)
+		return EditedRow{}, err
 	}
 	return s.operator.readEdited(ctx, seq)
 }

@@ -45,10 +45,10 @@ func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRo
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
+	list := func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
 		return s.operator.listWaiting(ctx, f, false)
-	},
-		func(row WaitingRow) (int64, string) { return row.Seq, row.LastError })
+	}
+	return inGroup(ctx, filter, list, func(row WaitingRow) (int64, string) { return row.Seq, row.LastError })
 }
 
 // ReadWaiting returns the retrying message with row number seq, including its payload, or

@@ -9,7 +9,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -248,7 +247,7 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 		return nil
 	}
 	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
-	switch lane, err := storeapi.InboxOf(held.store.public).Lanes.Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
+	switch lane, err := held.store.ordering.Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
 	case err != nil:
 		return outboxstore.Rejected(err)
 	case lane.Merged && lane.Head != held.key.MessageID:

@@ -188,7 +188,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 // deleteRelated deletes the other rows of the listed messages, whose inbox rows are deleted.
 func (s *sqlRetention) deleteRelated(ctx context.Context, list string) error {
 	for _, statement := range s.sql.related {
-		if err := statement.db.Run(ctx, statement.name, append([]any{list}, statement.args...)...); err != nil {
+		if _, err := statement.db.Exec(ctx, statement.name, append([]any{list}, statement.args...)...); err != nil {
 			return err
 		}
 	}

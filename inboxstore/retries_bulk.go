@@ -10,9 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// This file implements replay and giveUp of retries_transitions.go for a page of messages, with the statements
-// of bulk.sql. A page takes the same locks as its messages would individually, and has the same
-// result as changing them in order of their row numbers.
+// This file implements replay and giveUp of retries_transitions.go for a page of messages, with the
+// statements of bulk.sql. A page takes the same locks as its messages would individually, and has the
+// same result as changing them in order of their row numbers.
 
 // hasBulk reports whether n messages are changed with the statements of bulk.sql.
 func (s *inPlace) hasBulk(n int) bool {

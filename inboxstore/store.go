@@ -96,7 +96,7 @@ func (s *Store) build() error {
 	s.ordering = newSQLOrdering(s.db, s.dedup, s.retries, &s.queue.listeners)
 	s.retention = newSQLRetention(s.db, s.dedup, facts.marks, s.queue.expiries, s.retries.failures.history)
 	s.operator = newSQLOperator(s.db, s.dedup, s.queue, s.retries, s.retention, facts, paused)
-	s.shared = components{origin: s.work, queue: s.queue, retries: s.retries, listeners: &s.queue.listeners, public: s}
+	s.shared = components{origin: s.work, queue: s.queue, retries: s.retries, ordering: s.ordering, listeners: &s.queue.listeners, public: s}
 	return nil
 }
 

@@ -28,7 +28,7 @@ func joinPayloads(rows []wireRow) []byte {
 	return joined
 }
 
-// encodeHexList is like encodeList, but adds the field payload to each row, in hexadecimal. It
+// encodeHexList is like sqlrun.JSON, but adds the field payload to each row, in hexadecimal. It
 // encodes the payloads directly into the result, because json.Marshal would copy them several times.
 func encodeHexList(rows []wireRow) (string, error) {
 	const field, end = `,"payload":"`, `"}`

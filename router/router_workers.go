@@ -147,7 +147,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	}
 	if store := r.cfg.Inbox; store != nil {
 		loop := shared
-		loop.Gauge, loop.Purged, loop.Lag = telemetry.InboxPurgeLag, purged.Inbox, storeapi.Lag(store, ages)
+		loop.Gauge, loop.Purged, loop.Lag = telemetry.InboxPurgeLag, purged.Inbox, storeapi.InboxOf(store).PurgeLag.For(ages)
 		// A subscriber can enable the inbox even if the router's setting is off.
 		loop.Enabled = func() bool { return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0 }
 		loop.Purge = func(ctx context.Context) (int64, error) {
@@ -157,7 +157,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	}
 	if store := r.cfg.Outbox; store != nil {
 		loop := shared
-		loop.Gauge, loop.Purged, loop.Lag = telemetry.OutboxPurgeLag, purged.Outbox, storeapi.Lag(store, ages)
+		loop.Gauge, loop.Purged, loop.Lag = telemetry.OutboxPurgeLag, purged.Outbox, storeapi.OutboxOf(store).PurgeLag.For(ages)
 		loop.Purge = func(ctx context.Context) (int64, error) {
 			return store.Purge(ctx, outboxstore.PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead, Chunk: keep.Chunk})
 		}
@@ -195,10 +195,10 @@ func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
 	var in, out time.Duration
 	var inErr, outErr error
 	if r.cfg.Inbox != nil && (r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0) {
-		in, inErr = storeapi.Lag(r.cfg.Inbox, ages)(ctx)
+		in, inErr = storeapi.InboxOf(r.cfg.Inbox).PurgeLag.For(ages)(ctx)
 	}
 	if r.cfg.Outbox != nil {
-		out, outErr = storeapi.Lag(r.cfg.Outbox, ages)(ctx)
+		out, outErr = storeapi.OutboxOf(r.cfg.Outbox).PurgeLag.For(ages)(ctx)
 	}
 	return max(0, max(in, out)-keep.Every), errors.Join(inErr, outErr)
 }

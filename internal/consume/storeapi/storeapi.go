@@ -6,7 +6,6 @@ package storeapi
 
 import (
 	"context"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
@@ -63,19 +62,6 @@ func OutboxOf[T any](store T) Outbox {
 		return s.outbox()
 	}
 	return Outbox{}
-}
-
-// Lag returns a function that measures the purge lag of an inbox or an outbox. That function returns 0
-// if the store cannot measure it.
-func Lag[T any](store T, keep purge.Retention) func(context.Context) (time.Duration, error) {
-	return func(ctx context.Context) (time.Duration, error) {
-		for _, probe := range []purge.Probe{InboxOf(store).PurgeLag, OutboxOf(store).PurgeLag} {
-			if probe != nil {
-				return probe(ctx, keep)
-			}
-		}
-		return 0, nil
-	}
 }
 
 // Erase calls [erasure.Run] with the SQL stores in and out. A nil store is skipped.

@@ -68,8 +68,9 @@ func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, 
 	return n, err
 }
 
-// Numbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That table
-// gains a row with each append, so it is purged regardless of the retention. statement may be [sqlrun.Skip].
+// Numbers deletes used sequence numbers on databases that allocate them from a table (MySQL). That
+// table gains a row with each append, so it is purged regardless of the retention. statement may be
+// [sqlrun.Skip].
 func Numbers(ctx context.Context, db *sqlrun.Runner, statement string, limit int) (err error) {
 	for deleted := int64(limit); err == nil && deleted > 0 && deleted >= int64(limit); {
 		deleted, err = db.OwnExec(ctx, statement, limit)

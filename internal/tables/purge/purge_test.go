@@ -100,7 +100,7 @@ func TestA18_LagRisesIfThePurgeDoesNotComplete(t *testing.T) {
 			go func() {
 				done <- Loop{
 					Every: 10 * time.Minute, Chunk: 10, Pace: &Pace{unlimited: true}, Purge: c.purge, Failed: func(error) {},
-					Lag: func(context.Context) (time.Duration, error) { return 0, nil }, Provider: provider, Gauge: telemetry.InboxPurgeLag,
+					Lag: Probe(nil).For(Retention{}), Provider: provider, Gauge: telemetry.InboxPurgeLag,
 					Purged: telemetry.NewPurged(nil).Inbox,
 				}.Run(ctx)
 			}()

@@ -119,6 +119,16 @@ type Retention struct{ Processed, Stored, Forwarded, Dead time.Duration }
 // A Probe measures a store's lag.
 type Probe func(context.Context, Retention) (time.Duration, error)
 
+// For returns a function that measures the lag for keep. That function returns 0 if p is nil.
+func (p Probe) For(keep Retention) func(context.Context) (time.Duration, error) {
+	return func(ctx context.Context) (time.Duration, error) {
+		if p == nil {
+			return 0, nil
+		}
+		return p(ctx, keep)
+	}
+}
+
 // Lag returns how far the oldest deletable row is past its retention, or 0 if it finds no such row.
 // It reads in a new transaction, and starts at the cursors.
 func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag time.Duration, err error) {

@@ -50,7 +50,7 @@ const (
 )
 
 // Fallback returns err, the result of LookEach or LookRow, unless rule selects it. Then Fallback calls
-// again, which must discard partial results and repeat the read in a transaction.
+// again, which repeats the read in a transaction. The first read may have returned some rows.
 func (r *Runner) Fallback(rule Rule, err error, again func() error) error {
 	if err != nil && (rule == IfFailed || errors.Is(err, errors.ErrUnsupported) || r.work.Class(err) == dialect.Retryable) {
 		return again()

@@ -149,8 +149,8 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	return err == nil && !indexed
 }
 
-// runVariant calls run with the SQL of the named statement, or of its replacement; see [IndexedSuffix]. It may
-// run a query first, as [Runner.Indexed] does.
+// runVariant calls run with the SQL of the named statement, or of its replacement; see
+// [IndexedSuffix]. It may run a query first, as [Runner.Indexed] does.
 func runVariant[T any](ctx context.Context, r *Runner, name string, run func(query string) (T, error)) (result T, err error) {
 	if replacement := r.sql[name+IndexedSuffix]; replacement != "" {
 		indexed, err := r.Indexed(ctx)

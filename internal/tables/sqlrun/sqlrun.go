@@ -18,7 +18,8 @@ import (
 // failure or a busy database.
 const Retries = 5
 
-// Skip is the name of a statement that does nothing and returns no rows.
+// Skip is the name of a statement that does nothing, returns no rows and never fails.
+// Only the Look methods differ: they return [errors.ErrUnsupported] for it.
 const Skip = ""
 
 // Scan copies the columns of the current row into dest.

@@ -148,7 +148,11 @@ func (b *purgeBench) lag(kind purgeKind) time.Duration {
 	if kind.table == "outbox_messages" {
 		store = b.out
 	}
-	lag, err := storeapi.Lag(store, purge.Retention{Processed: time.Hour, Stored: time.Hour, Forwarded: time.Hour, Dead: time.Hour})(b.t.Context())
+	probe := storeapi.InboxOf(store).PurgeLag
+	if probe == nil {
+		probe = storeapi.OutboxOf(store).PurgeLag
+	}
+	lag, err := probe.For(purge.Retention{Processed: time.Hour, Stored: time.Hour, Forwarded: time.Hour, Dead: time.Hour})(b.t.Context())
 	require.NoError(b.t, err)
 	return lag.Round(time.Hour)
 }

@@ -21,7 +21,7 @@ func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstor
 	_ = purge.Loop{ // Run passes its errors to Failed
 		Every: purgeInterval, Chunk: policy.Chunk, Pace: purge.NewPace(outbox.UnitOfWork()),
 		Purge:    func(ctx context.Context) (int64, error) { return outbox.Purge(ctx, policy) },
-		Lag:      storeapi.Lag(outbox, purge.Retention{Forwarded: policy.Forwarded, Dead: policy.Dead}),
+		Lag:      storeapi.OutboxOf(outbox).PurgeLag.For(purge.Retention{Forwarded: policy.Forwarded, Dead: policy.Dead}),
 		Failed:   func(err error) { logPurgeFailed.Log(logger, err, nil) },
 		Provider: provider, Gauge: telemetry.OutboxPurgeLag, Purged: telemetry.NewPurged(provider).Outbox,
 	}.Run(ctx)
