@@ -86,7 +86,7 @@ package dialect
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
 //		planner.sql: has_indexes (postgres, mysql)
 //		poll.sql: poll, poll_indexed (postgres, sqlite3)
-//		purge.sql: copies (postgres, sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored
+//		purge.sql: copies (postgres, sqlite3), copies_indexed (sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored
 //		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, list_postponed_indexed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting (sqlite3, mysql), retried, retry_now, summarize_stored, topic_head, unpostpone
 //		state.sql: inbox_blocked, inbox_originals, inbox_page, inbox_rows, inbox_unfinished
 //		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed

@@ -318,7 +318,7 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		return nil, err
 	}
 	if indexed && s.sql.copies != sqlrun.Skip || s.sql.listCopies == sqlrun.Skip {
-		if err := s.sql.db.Each(ctx, s.sql.copies, nil, read); !s.db.Dropped(err) {
+		if err := s.sql.db.Each(ctx, s.sql.copies, nil, read); s.sql.listCopies == sqlrun.Skip || !s.db.Dropped(err) {
 			return keys, err
 		}
 	}

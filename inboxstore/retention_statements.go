@@ -23,7 +23,7 @@ type purgeStatements struct {
 
 	deleteInbox                            bool
 	purgeNumbers, hasAgeIndex, beforePurge string
-	copies, listCopies                     string // copies needs the indexes of migration 5
+	copies, listCopies                     string // copies is faster only with the indexes of migration 5
 }
 
 // listStatement is a statement whose first argument is a [messageList].

@@ -39,11 +39,22 @@ func sqliteWithout(t *testing.T, name string) dialect.Dialect {
 
 // A replay of a dead copy would repeat the handler if the purge deleted the inbox row of its message.
 func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
-	for _, missing := range []string{"copies", "list_copies"} {
-		t.Run("without "+missing, func(t *testing.T) {
+	for name, test := range map[string]struct {
+		missing   string
+		dropIndex bool
+	}{
+		"without copies":                     {missing: "copies"},
+		"without list_copies":                {missing: "list_copies"},
+		"without list_copies or migration 5": {missing: "list_copies", dropIndex: true},
+	} {
+		t.Run(name, func(t *testing.T) {
 			db, ctx := open(t), t.Context()
 			require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
-			store := inboxstore.New(uow.New(uow.SQL(db), sqliteWithout(t, missing)))
+			if test.dropIndex {
+				_, err := db.ExecContext(ctx, "DROP INDEX inbox_stored_failed_key")
+				require.NoError(t, err)
+			}
+			store := inboxstore.New(uow.New(uow.SQL(db), sqliteWithout(t, test.missing)))
 			deliver := func(id string) (outcome inbox.Outcome) {
 				require.NoError(t, store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
 					outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id})

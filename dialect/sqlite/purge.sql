@@ -67,9 +67,13 @@ WITH RECURSIVE queues(name) AS (
 -- name: delete_inbox_indexed
 WITH {delete_inbox {key_unneeded}};
 
--- name: copies
+-- name: copies_indexed
 SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
 WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
+
+-- Without the index, the store prefers list_copies, which a custom dialect can lack.
+-- name: copies
+SELECT consumer, message_id, metadata FROM inbox_stored AS u WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
 
 -- The + makes the planner use the index on failed_at instead of the primary key.
 -- name: delete_attempts
