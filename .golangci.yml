@@ -74,59 +74,49 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/internal/base/introspect
         conn:
           list-mode: lax
-          files: ["**/internal/conn/**", "!$test"]
+          files: ["**/internal/{conn,ambient,connpool,halfopen,notify}/**", "!$test"]
           deny: *upward
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
         uow: # its subdirectories are the leaves for drivers
           list-mode: strict
           files: ["**/uow/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/jmoiron/sqlx
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
         tables:
           list-mode: lax
           files: ["**/internal/tables/**", "!$test"]
           deny: *upward
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
             - github.com/watermill-inbox/watermill-inbox/uow$
-            - github.com/watermill-inbox/watermill-inbox/internal/tables
         consume:
           list-mode: lax
           files: ["**/internal/consume/**", "**/internal/modapi/**", "!$test"]
           deny: *upward
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
             - github.com/watermill-inbox/watermill-inbox/uow$
-            - github.com/watermill-inbox/watermill-inbox/internal/tables
             - github.com/watermill-inbox/watermill-inbox/transport$
-            - github.com/watermill-inbox/watermill-inbox/internal/consume
         stores:
           list-mode: lax
           files: ["**/inboxstore/**", "**/outboxstore/**", "**/console/*.go", "!**/examples/**", "!$test"]
           deny: *upward
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
             - github.com/watermill-inbox/watermill-inbox/uow$
-            - github.com/watermill-inbox/watermill-inbox/internal/tables
             - github.com/watermill-inbox/watermill-inbox/transport$
-            - github.com/watermill-inbox/watermill-inbox/internal/consume
             - github.com/watermill-inbox/watermill-inbox/outboxstore
             - github.com/watermill-inbox/watermill-inbox/inboxstore$
         middleware:
@@ -135,13 +125,10 @@ linters:
           deny: *upward
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
             - github.com/watermill-inbox/watermill-inbox/uow$
-            - github.com/watermill-inbox/watermill-inbox/internal/tables
             - github.com/watermill-inbox/watermill-inbox/transport$
-            - github.com/watermill-inbox/watermill-inbox/internal/consume
             - github.com/watermill-inbox/watermill-inbox/middleware/internal
         router:
           list-mode: lax
@@ -149,21 +136,29 @@ linters:
           deny: *upward
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
             - github.com/watermill-inbox/watermill-inbox/uow$
-            - github.com/watermill-inbox/watermill-inbox/internal/tables
             - github.com/watermill-inbox/watermill-inbox/transport$
-            - github.com/watermill-inbox/watermill-inbox/internal/consume
             - github.com/watermill-inbox/watermill-inbox/outboxstore$
             - github.com/watermill-inbox/watermill-inbox/inboxstore$
             - github.com/watermill-inbox/watermill-inbox/middleware$
             - github.com/watermill-inbox/watermill-inbox/router/internal
+        below-tables:
+          files: ["**/internal/{conn,ambient,connpool,halfopen,notify}/**", "**/uow/**", "!$test"]
+          deny: [{pkg: github.com/watermill-inbox/watermill-inbox/internal/tables, desc: it is a higher layer}]
+        below-consume:
+          files: ["**/internal/{conn,ambient,connpool,halfopen,notify,tables}/**", "**/uow/*.go", "!$test"]
+          deny: [{pkg: github.com/watermill-inbox/watermill-inbox/internal/consume, desc: it is a higher layer}]
+        outside-the-layers:
+          files: ["$all", "!$test", "!**/{tests,examples,cmd,testutil,kafka,amqpv3,entuow,wmsqlv4}/**"]
+          deny:
+            - {pkg: github.com/watermill-inbox/watermill-inbox/internal/modapi, desc: it is for the separate modules}
+            - {pkg: github.com/watermill-inbox/watermill-inbox/internal/testutil, desc: it is for tests}
 
         dependencies: # of the packages that every service links
           list-mode: strict
-          files: ["**/internal/base/**", "**/internal/conn/**", "**/internal/tables/**", "**/internal/consume/**", "**/internal/modapi/**", "**/inboxstore/**", "**/outboxstore/**", "**/middleware/**", "**/router/*.go", "**/router/internal/**", "**/console/*.go", "!**/examples/**", "!$test"]
+          files: ["**/internal/{base,conn,ambient,connpool,halfopen,notify,tables,consume,modapi}/**", "**/inboxstore/**", "**/outboxstore/**", "**/middleware/**", "**/router/*.go", "**/router/internal/**", "**/console/*.go", "!**/examples/**", "!$test"]
           allow:
             - $gostd
             - github.com/watermill-inbox/watermill-inbox/
@@ -193,12 +188,9 @@ linters:
           files: ["**/uow/pgxuow/**", "**/uow/wmsqluow/**", "**/uow/wmsqlv4/**", "**/uow/entuow/**", "**/uow/mysqluow/**", "!$test"]
           allow:
             - $gostd
-            - github.com/watermill-inbox/watermill-inbox/internal/base
+            - github.com/watermill-inbox/watermill-inbox/internal/
             - github.com/watermill-inbox/watermill-inbox/dialect$
-            - github.com/watermill-inbox/watermill-inbox/internal/conn
             - github.com/watermill-inbox/watermill-inbox/uow$
-            - github.com/watermill-inbox/watermill-inbox/internal/consume
-            - github.com/watermill-inbox/watermill-inbox/internal/modapi
             - github.com/jackc/pgx/v5
             - github.com/ThreeDotsLabs/watermill-sql/v3/pkg/sql
             - github.com/ThreeDotsLabs/watermill-sql/v4/pkg/sql
@@ -247,7 +239,7 @@ linters:
       - path: (^|/)(internal/(base/introspect|testutil)|tests|examples)/|_test\.go$
         linters: [forbidigo]
       # These files describe a type parameter, or implement an interface of database/sql/driver.
-      - path: (^|/)(uow/(context|txor|mysqluow/results)|internal/conn/ambient/sql_rows)\.go$
+      - path: (^|/)(uow/(context|txor|mysqluow/results)|internal/ambient/sql_rows)\.go$
         linters: [forbidigo]
         text: use of `(reflect\.(Type|TypeFor|Interface)|t\.Kind)`
       # Tests and programs are read from the top, their exported names are nobody's interface.

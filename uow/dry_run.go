@@ -3,7 +3,7 @@ package uow
 import (
 	"errors"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
 // DryRun shows what [Ambient] would change. Every call runs on the pool, so its writes are not rolled back

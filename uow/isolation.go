@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
 // checkIsolation reports a nested Do that asks for a stricter level than its transaction has. It

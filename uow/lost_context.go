@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
 // lostContext returns the call site if a callback of Do or Join has replaced its context with ctx, and

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
 // savepoint calls fn between SAVEPOINT and RELEASE. If fn fails, it rolls back to the savepoint.

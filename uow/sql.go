@@ -10,11 +10,11 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/ambient"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
 // SQL returns a [Beginner] for a database/sql pool. With it, [Tx] returns a *sql.Tx. The caller

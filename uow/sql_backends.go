@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/halfopen"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
 // backends holds the lib/pq connections that the library has used. database/sql also makes calls on them

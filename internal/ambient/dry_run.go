@@ -10,8 +10,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
 // Unit is a unit of work during a dry run, which never uses its connection.

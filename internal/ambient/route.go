@@ -10,8 +10,8 @@ import (
 	"database/sql"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
 // Transaction is the transaction of a unit of work, or a handler's turn in a shared transaction.
