@@ -318,8 +318,11 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		return nil, err
 	}
 	if indexed && s.sql.copies != sqlrun.Skip || s.sql.listCopies == sqlrun.Skip {
-		if err := s.sql.db.Each(ctx, s.sql.copies, nil, read); s.sql.listCopies == sqlrun.Skip || !s.db.Dropped(err) {
+		switch err := s.sql.db.Each(ctx, s.sql.copies, nil, read); {
+		case !s.db.Dropped(err):
 			return keys, err
+		case s.sql.listCopies == sqlrun.Skip:
+			return nil, fmt.Errorf("%w; apply migration 5, or add the statement list_copies to the dialect", err)
 		}
 	}
 	return keys, s.db.Each(ctx, s.sql.listCopies, nil, read)

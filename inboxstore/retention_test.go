@@ -1,6 +1,7 @@
 package inboxstore_test
 
 import (
+	"bytes"
 	"context"
 	"io/fs"
 	"regexp"
@@ -40,12 +41,14 @@ func sqliteWithout(t *testing.T, name string) dialect.Dialect {
 // A replay of a dead copy would repeat the handler if the purge deleted the inbox row of its message.
 func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 	for name, test := range map[string]struct {
-		missing   string
-		dropIndex bool
+		missing    string
+		dropIndex  bool
+		needsIndex bool // copies names the index, as in an earlier release
 	}{
 		"without copies":                     {missing: "copies"},
 		"without list_copies":                {missing: "list_copies"},
 		"without list_copies or migration 5": {missing: "list_copies", dropIndex: true},
+		"with an unusable statement":         {missing: "list_copies", dropIndex: true, needsIndex: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db, ctx := open(t), t.Context()
@@ -54,7 +57,11 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 				_, err := db.ExecContext(ctx, "DROP INDEX inbox_stored_failed_key")
 				require.NoError(t, err)
 			}
-			store := inboxstore.New(uow.New(uow.SQL(db), sqliteWithout(t, test.missing)))
+			d := sqliteWithout(t, test.missing)
+			if file := d.SQL.(fstest.MapFS)["purge.sql"]; test.needsIndex {
+				file.Data = bytes.ReplaceAll(file.Data, []byte("metadata FROM inbox_stored AS u WHERE"), []byte("metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key WHERE"))
+			}
+			store := inboxstore.New(uow.New(uow.SQL(db), d))
 			deliver := func(id string) (outcome inbox.Outcome) {
 				require.NoError(t, store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
 					outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id})
@@ -70,8 +77,12 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 			require.NoError(t, err)
 
 			_, err = store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 10)
-			require.NoError(t, err)
 			require.Equal(t, inbox.Duplicate, deliver("protected"))
+			if test.needsIndex {
+				require.ErrorContains(t, err, "apply migration 5")
+				return
+			}
+			require.NoError(t, err)
 			require.Equal(t, inbox.Fresh, deliver("expired"))
 		})
 	}
