@@ -90,7 +90,7 @@ linters:
             - github.com/watermill-inbox/watermill-inbox/dialect$
         tables:
           list-mode: lax
-          files: ["**/internal/tables/**", "!$test"]
+          files: ["**/internal/tables/**", "**/migrate/*.go", "!$test"]
           deny: *upward
           allow:
             - github.com/watermill-inbox/watermill-inbox/inbox$
@@ -148,7 +148,7 @@ linters:
           files: ["**/internal/{conn,ambient,connpool,halfopen,notify}/**", "**/uow/**", "!$test"]
           deny: [{pkg: github.com/watermill-inbox/watermill-inbox/internal/tables, desc: it is a higher layer}]
         below-consume:
-          files: ["**/internal/{conn,ambient,connpool,halfopen,notify,tables}/**", "**/uow/*.go", "!$test"]
+          files: ["**/internal/{conn,ambient,connpool,halfopen,notify,tables}/**", "**/migrate/*.go", "**/uow/*.go", "!$test"]
           deny: [{pkg: github.com/watermill-inbox/watermill-inbox/internal/consume, desc: it is a higher layer}]
         outside-the-layers:
           files: ["$all", "!$test", "!**/{tests,examples,cmd,testutil,kafka,amqpv3,entuow,wmsqlv4}/**"]

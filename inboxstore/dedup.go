@@ -27,7 +27,7 @@ type sqlDedup struct {
 	lockWaitArg any                    // lockWait as the argument of a statement
 	searchPath  atomic.Pointer[string] // the last search path that begin read, or nil
 	formerNames sync.Map               // consumer to former name, while rows with that name remain
-	renames     sync.Map               // consumer to former name
+	renames     sync.Map               // the same for dead hooks, but entries are never removed
 }
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.

@@ -112,6 +112,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	return rows[0], nil
 }
 
+// listDead requires a prepared filter.
 func (s *sqlOperator) listDead(ctx context.Context, f DeadFilter, payload bool) (found []DeadRow, err error) {
 	args := []any{f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	return sqlrun.OwnAll(ctx, s.db, "list_dead", args, scanDead, uow.ReadOnly())

@@ -78,7 +78,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 	return found, nil
 }
 
-// holder identifies a message that has a given idempotency key in one consumer.
+// holder identifies a consumer's message.
 type holder struct{ consumer, id string }
 
 func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]holder, error) {

@@ -71,6 +71,7 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 // message with the same ordering key.
 const blockedErrorText = msgstate.NoError
 
+// listWaiting requires a prepared filter.
 func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload bool) (found []WaitingRow, err error) {
 	args := []any{rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload}
 	found, err = sqlrun.OwnAll(ctx, s.db, s.sql.listWaiting, args, scanWaiting, uow.ReadOnly())

@@ -227,9 +227,6 @@ func (s *sqlOrdering) findRecordLane(ctx context.Context, p *inbox.Postponed, ke
 	return head, err
 }
 
-// errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
-var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
-
 // Lane implements [delivery.Lanes].
 func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details delivery.Details) (delivery.Lane, error) {
 	if !s.retries.hasQueue {
@@ -239,6 +236,9 @@ func (s *sqlOrdering) Lane(ctx context.Context, p inbox.Postponed, details deliv
 	lane.Key = p.OrderingKey
 	return lane, err
 }
+
+// errNotFirst releases a claimed message that must wait for an earlier message; see errEnding.
+var errNotFirst = fmt.Errorf("the ordering key has an earlier message: %w", context.Canceled)
 
 // requireFirst merges the topic's keys before a message's first delivery from the retry queue. The
 // message may be a replay, which has entered the queue without merging them.

@@ -183,8 +183,8 @@ func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _
 	return len(seqs), lost
 }
 
-// completeOwn runs complete in a separate transaction. It ignores the cancellation of ctx, because
-// messages that were already handled must still be marked as processed.
+// completeOwn runs [sqlDedup.complete] in a separate transaction. It ignores the cancellation of ctx,
+// because messages that were already handled must still be marked as processed.
 func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) (seqs map[int64]bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()

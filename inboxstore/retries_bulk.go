@@ -80,7 +80,8 @@ func (s *inPlace) lockPage(ctx context.Context, seqs []int64, keep func(*record)
 	return records, err
 }
 
-// findRecords is like find. It returns the state of the conflicting inbox row, if any, by row number.
+// findRecords is like [sqlDedup.find]. It returns the state of the conflicting inbox row, if any,
+// by row number.
 func (s *inPlace) findRecords(ctx context.Context, records []*record) (states map[int64]string, err error) {
 	states = make(map[int64]string, len(records))
 	err = s.eachRecord(ctx, "find_records", wireRecords(records), func(scan sqlrun.Scan) error {

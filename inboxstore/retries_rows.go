@@ -71,7 +71,7 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	return err
 }
 
-// postponeAgain is like reschedule, but does not refine the row's key.
+// postponeAgain is like [inPlace.reschedule], but does not refine the row's key.
 func (s *storedRows) postponeAgain(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
 	return s.fenced(ctx, "postpone_again", held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
 }

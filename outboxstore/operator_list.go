@@ -144,6 +144,7 @@ func (o *sqlOperator) markRows(ctx context.Context, rows []Row) error {
 }
 
 // page returns the rows that the database selects for f, without their marks.
+// page requires a prepared filter.
 func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found []Row, err error) {
 	return sqlrun.OwnAll(ctx, o.db, "list", f.listArgs(payload), scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }

@@ -134,6 +134,5 @@ func encodeFilter(filter storage.TopicFilter) string {
 	}
 	only, except := filter.Patterns()
 	regexp := "^(?!" + add(except, false) + ")(?:" + add(only, true) + ")"
-	text := sqlrun.JSON(map[string]any{"patterns": patterns, "regexp": regexp})
-	return text
+	return sqlrun.JSON(map[string]any{"patterns": patterns, "regexp": regexp})
 }

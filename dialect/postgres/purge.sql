@@ -111,7 +111,7 @@ DELETE FROM inbox_stored AS o {of_gone g.consumer} AND (o.state = 'dead' OR o.fi
 -- name: delete_retries
 DELETE FROM inbox_stored AS o {of_gone {retry_queue g.consumer}};
 
--- Like list_copies in lifecycle.sql, but reads only copies. It requires inbox_stored_failed_key.
+-- Like list_copies in lifecycle.sql, but reads only copies. It is fast only with inbox_stored_failed_key.
 -- name: copies
 SELECT consumer, message_id, metadata FROM inbox_stored AS u
 WHERE {failed u} AND {other_id u} = ANY (ARRAY[true]) AND {unhandled} IS TRUE ORDER BY {other_id u}, idempotency_key;

@@ -8,7 +8,7 @@ import (
 )
 
 // JSON encodes a statement's argument, such as a list of rows. value must consist of strings, integers
-// and booleans, which always encode.
+// and booleans, which always encode. JSON panics for a value that does not.
 func JSON(value any) string {
 	text, err := json.Marshal(value)
 	if err != nil {
@@ -33,7 +33,7 @@ func All[T any](ctx context.Context, r *Runner, name string, args []any, convert
 	return all, err
 }
 
-// OwnAll is like [All], in a new transaction; see [Runner.Own].
+// OwnAll is like [All], in a new transaction; see [Runner.Own]. It returns no rows with an error.
 func OwnAll[T any](ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option) (all []T, err error) {
 	err = r.alone(ctx, name, func(ctx context.Context) (err error) {
 		all, err = All(ctx, r, name, args, convert)
