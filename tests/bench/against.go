@@ -116,7 +116,7 @@ func compareSamples(b benchmark, program string, now, old map[string][]float64) 
 	var all []comparison
 	for _, l := range b.lines {
 		missing := func(name string) bool { return len(old[name]) == 0 || len(old[name]) != len(now[name]) }
-		if missing(l.ours) || l.baseline != "" && missing(l.baseline) {
+		if missing(l.ours) || l.baseline != "" && (missing(l.baseline) || len(now[l.baseline]) != len(now[l.ours])) {
 			continue
 		}
 		c := comparison{Program: program, ID: l.id, What: l.what + " (" + l.unit + ")", Ours: spread(divide(now[l.ours], old[l.ours]))}

@@ -29,14 +29,14 @@ func TestEveryCaseRuns(t *testing.T) {
 	for _, b := range cases(false) {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel() // the cases share no tables or queues, and spend most of their time waiting
-			if strings.HasPrefix(b.name, "F1 ") || strings.HasPrefix(b.name, "F4 ") {
+			if strings.HasPrefix(b.name, "F1 ") || strings.HasPrefix(b.name, "F4 ") || strings.HasPrefix(b.name, "S1 ") {
 				testutil.NeedsPostgres(t, 13, "watermill-sql")
 			}
 			r := measureCase(t.Context(), b, settings{
 				options: options{rounds: 1, scale: 1, short: true}, servers: s, order: rand.New(rand.NewPCG(1, 1)),
 			})
 			require.Empty(t, r.Error)
-			require.Len(t, r.Lines, len(b.lines))
+			require.Len(t, r.Lines, len(b.lines)-len(r.Omitted))
 			for _, l := range r.Lines {
 				assert.Positive(t, l.Ours, l.What)
 				assert.Positive(t, l.Value.Median, l.What)

@@ -83,7 +83,10 @@ func accept(ctx context.Context, store *inboxstore.Store, to string, ids ...stri
 }
 
 func (d durableInbox) consume(ctx context.Context, pool *pgxpool.Pool, started func()) error {
-	store := inboxstore.New(newWork(pool))
+	return d.consumeStore(ctx, inboxstore.New(newWork(pool)), func(string) { started() })
+}
+
+func (d durableInbox) consumeStore(ctx context.Context, store *inboxstore.Store, started func(id string)) error {
 	r, err := router.New(router.Config{Inbox: store, EnableOutbox: router.Off}, watermill.NopLogger{})
 	if err != nil {
 		return err
@@ -93,7 +96,7 @@ func (d durableInbox) consume(ctx context.Context, pool *pgxpool.Pool, started f
 		return err
 	}
 	r.AddConsumerHandler(consumer, consumer, router.Configure(subscriber, router.SubscriberConfig{Batch: d.batch}), func(msg *message.Message) error {
-		started()
+		started(msg.UUID)
 		return pgxEffect(msg.Context(), msg.UUID)
 	})
 	return r.Run(ctx)

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 )
 
 // result is what came of a case, and what -json writes.
 type result struct {
 	Case    string               `json:"case"`
 	Lines   []lineResult         `json:"lines,omitempty"`
+	Omitted []string             `json:"omitted,omitempty"` // rows whose server CPU time was unavailable
 	Samples map[string][]float64 `json:"samples,omitempty"` // by figure, one a round
 	Error   string               `json:"error,omitempty"`
 	Against []comparison         `json:"against,omitempty"`
@@ -47,8 +49,16 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 		r.Error = err.Error()
 		return r
 	}
+	rounds := 0
+	for _, values := range samples {
+		rounds = max(rounds, len(values))
+	}
 	for _, l := range b.lines {
 		ours, base := samples[l.ours], samples[l.baseline]
+		if strings.HasSuffix(l.ours, serverCPU) && min(len(ours), len(base)) < rounds {
+			r.Omitted = append(r.Omitted, l.id+": "+l.what)
+			continue
+		}
 		if len(ours) == 0 || l.baseline != "" && len(base) != len(ours) {
 			r.Error = fmt.Sprintf("nothing was measured for %q over %q", l.ours, l.baseline)
 			return r

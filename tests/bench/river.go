@@ -58,10 +58,18 @@ func (q riverQueue) sender(ctx context.Context, pool *pgxpool.Pool) (func(...str
 }
 
 func (q riverQueue) consume(ctx context.Context, pool *pgxpool.Pool, started func()) error {
+	client, err := q.worker(pool, func(string) { started() })
+	if err != nil {
+		return err
+	}
+	return runRiver(ctx, client)
+}
+
+func (q riverQueue) worker(pool *pgxpool.Pool, started func(id string)) (*river.Client[pgx.Tx], error) {
 	handlers := river.NewWorkers()
 	river.AddWorker(handlers, river.WorkFunc(func(ctx context.Context, job *river.Job[riverJob]) error {
 		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-			started() // the library's handlers also start inside their transaction
+			started(job.Args.ID) // the library's handlers also start inside their transaction
 			if err := (pgxTx{tx}).effect(ctx, job.Args.ID); err != nil {
 				return err
 			}
@@ -69,13 +77,14 @@ func (q riverQueue) consume(ctx context.Context, pool *pgxpool.Pool, started fun
 			return err
 		})
 	}))
-	client, err := river.NewClient(riverpgxv5.New(pool), &river.Config{
+	return river.NewClient(riverpgxv5.New(pool), &river.Config{
 		Logger: discardLog, Workers: handlers, FetchCooldown: q.fetchCooldown,
 		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: q.maxWorkers}},
 	})
-	if err != nil {
-		return err
-	}
+}
+
+// runRiver works jobs until ctx is canceled.
+func runRiver(ctx context.Context, client *river.Client[pgx.Tx]) error {
 	// Canceling the context of Start would cancel the running jobs.
 	if err := client.Start(context.WithoutCancel(ctx)); err != nil {
 		return err

@@ -40,6 +40,9 @@ func writeReport(out io.Writer, f facts, results []result, o options) {
 			}
 			p("| %s: %s | %s | %s | %s | %s | %s |", l.ID, l.What, l.ours(), l.baseline(), l.ratio(), l.bound(), verdict)
 		}
+		for _, row := range r.Omitted {
+			p("| %s | | | | | **omitted**: a PostgreSQL backend was not visible in /proc |", row)
+		}
 	}
 	if !o.short {
 		p("\n%d targets met, %d missed.", met, missed)
