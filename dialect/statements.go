@@ -82,7 +82,8 @@ var known = map[string]contents{
 			// row.
 			"fence_ledger", "fence_bury_ledger",
 			"before_fence", "before_fence_one", // planner settings for small tables (Postgres)
-			"fence_one", // faster variant of fence for a single row
+			"fence_one",           // faster variant of fence for a single row
+			"fence_one_restoring", // also restores the planner settings, which saves a round trip (Postgres)
 			// start records the start of a delivery. Custom dialects written for earlier releases lack
 			// it, so their claimed messages cannot be canceled.
 			"start",
@@ -157,12 +158,15 @@ var known = map[string]contents{
 			// dialects written for earlier releases lack them.
 			"claim_topics", "claimable_keys", "clock",
 			"claimable_keys_marked", // an alternative to claimable_keys that takes a key mark
+			"claim_marked_one",      // a cheaper variant for a single row (Postgres)
+			// These complete a few rows without a transaction (Postgres).
+			"complete_small", "complete_large", "remove_small", "remove_large",
 		}, ofQueues...),
 	},
 	"stored.sql": {
 		required: "append_binary|append find claim_bounded|claim_marked|claim release renew reject stats",
-		// claim_keyless is a cheaper claim_marked for a queue without ordering keys.
-		optional: append([]string{"claim_keyless"}, ofQueues...),
+		// These are a cheaper claim_keyless for a single row, and its planner settings (Postgres).
+		optional: append([]string{"claim_keyless_one", "before_claim_one"}, ofQueues...),
 	},
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
 	"poll.sql": {mayLack: true, required: "poll", optional: []string{"before_poll"}},
@@ -266,6 +270,8 @@ var ofQueues = []string{
 	// claim_due_keys finds ordering keys by due time, where a scan from key to key would pass many
 	// keys that are not due. It needs the indexes of migration 5.
 	"claim_due_keys",
+	"claim_keyless", // a cheaper claim_marked for a queue without ordering keys
+	"claimable",     // saves the transaction of a claim that would find nothing
 }
 
 // Load is like [Dialect.Queries], but returns an error that lists any required statements missing

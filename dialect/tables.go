@@ -46,7 +46,7 @@ package dialect
 //		dead.sql: failures, list_dead, list_dead_indexed, replay, replay_failures, replay_ledger (mysql), unstage
 //		expiries.sql: errors
 //		failures.sql: dead_errors, failing_errors
-//		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres)
+//		fence.sql: before_fence (postgres), before_fence_one (postgres), fence (postgres, mysql), fence_bury (postgres, mysql), fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), fence_one_restoring (postgres)
 //		find.sql: find_holder, find_message
 //		inbox.sql: before_purge (postgres), begin (postgres), exists, faults (postgres, mysql), find, find_first, find_first_keyless (mysql), probe, purge (postgres)
 //		inbox_cancel.sql: expired (sqlite3, mysql), purge_stripped, record, sweep
@@ -77,7 +77,7 @@ package dialect
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
 //		expiries.sql: add (postgres), back_off, errors, purge, read (postgres), sweep
 //		failures.sql: dead_errors
-//		fence.sql: before_fence (postgres), before_fence_one (postgres), fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), start
+//		fence.sql: before_fence (postgres), before_fence_one (postgres), fence, fence_bury, fence_bury_ledger (sqlite3), fence_ledger (sqlite3), fence_one (postgres), fence_one_restoring (postgres), start
 //		find.sql: find_former_holder, find_former_holder_indexed, find_message, find_reused, reused_queues
 //		inbox.sql: probe, purge (postgres), purge_stored (sqlite3)
 //		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
@@ -89,7 +89,7 @@ package dialect
 //		purge.sql: copies (postgres, sqlite3), copies_indexed (sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored
 //		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, list_postponed_indexed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting (sqlite3, mysql), retried, retry_now, summarize_stored, topic_head, unpostpone
 //		state.sql: inbox_blocked, inbox_originals, inbox_page, inbox_rows, inbox_unfinished
-//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_marked (postgres), find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
+//		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_claim_one (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_keyless_one (postgres), claim_marked (postgres), claimable, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
 //
 // inbox_failures: the number of failed deliveries of each message.
 //

@@ -32,12 +32,12 @@ type sqlDedup struct {
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
 type dedupStatements struct {
-	begin, find                            variants
-	findBatch                              string
-	findColumns, findBatchColumns          int // older statements lack the last column, the original's ID
-	retryExists, leaseLeft                 string
-	fenceLedger, nameConsumer              string
-	keylessBatch, fenceOne, guard, renames bool
+	begin, find                                           variants
+	findBatch                                             string
+	findColumns, findBatchColumns                         int // older statements lack the last column, the original's ID
+	retryExists, leaseLeft                                string
+	fenceLedger, nameConsumer                             string
+	keylessBatch, fenceOne, fenceRestores, guard, renames bool
 }
 
 // variants names a statement, and a cheaper statement with the same arguments and results for messages
@@ -58,10 +58,11 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 		findBatch: "find_batch_first", findBatchColumns: 3,
 		retryExists: db.Choose("retry_exists"), leaseLeft: db.Choose("lease_left"),
 		fenceLedger: db.Choose("fence_ledger"), nameConsumer: db.Choose("name_consumer"),
-		keylessBatch: db.Has("begin_batch_keyless"),
-		fenceOne:     db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
-		guard:        db.Has("guard", "unguard"),                     // guard without unguard would fail every commit
-		renames:      db.Has("name_consumer"),
+		keylessBatch:  db.Has("begin_batch_keyless"),
+		fenceOne:      db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
+		fenceRestores: db.Has("fence_one_restoring"),
+		guard:         db.Has("guard", "unguard"), // guard without unguard would fail every commit
+		renames:       db.Has("name_consumer"),
 	}
 	if !db.Has("find_first") {
 		sql.find, sql.findColumns = variants{"find", "find"}, 1

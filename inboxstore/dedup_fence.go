@@ -124,11 +124,32 @@ func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (se
 		seqs[seq] = true
 		return err
 	}
-	err = s.db.WhileSmall(ctx, "before_"+statement, func() error { return s.db.Each(ctx, statement, args, read) })
+	err = s.runFence(ctx, statement, args, read)
 	if err == nil && len(seqs) > 0 {
 		err = errors.Join(s.keepTables(ctx, row.path), s.db.Run(ctx, s.sql.fenceLedger, args...))
 	}
 	return seqs, err
+}
+
+// runFence runs a fence statement, with table scans disabled while the tables are small.
+func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, read func(sqlrun.Scan) error) error {
+	settings, err := s.db.UseIndexesIfSmall(ctx, "before_"+statement)
+	if err != nil {
+		return err
+	}
+	restores := settings != "" && statement == "fence_one" && s.sql.fenceRestores
+	if restores {
+		statement, args = "fence_one_restoring", append(args, settings)
+	}
+	restored := false
+	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
+		restored = restores
+		return read(scan)
+	})
+	if err != nil || restored {
+		return err
+	}
+	return s.db.Restore(ctx, settings)
 }
 
 // fencedRow is a result of the fence statement.

@@ -224,7 +224,7 @@ func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []
 	}
 	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
 		due = nil
-		if err := s.db.Run(ctx, s.sql.beforePoll); err != nil {
+		if err := s.db.Setup(ctx, s.sql.beforePoll); err != nil {
 			return err
 		}
 		return s.db.Each(ctx, "poll", []any{sqlrun.JSON(names)}, func(scan sqlrun.Scan) error {

@@ -31,7 +31,8 @@ func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
 	return sqlRetryQueue{s.queue.stored.Scope(queue), s.queue.stored.Scope(queue), s.db, topic}
 }
 
-// Claim leases due messages of the subscription's topic.
+// Claim leases due messages of the subscription's topic. It is never speculative, because a duplicate
+// can be claimed before it is due, which the statement claimable does not check.
 func (q sqlRetryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
 	ctx, opts := storage.TakeOptions(ctx)
 	err = storage.RetryEscaped(func(text textFunc) (err error) {

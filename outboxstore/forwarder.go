@@ -63,7 +63,8 @@ type Forwarder struct {
 	errors   *errorLog // nil for an inbox queue
 
 	refill          refill
-	optionalWorkers int // see [ForwarderConfig.chooseWorkers]
+	sqlOutbox       bool // each write of results costs a commit
+	optionalWorkers int  // see [ForwarderConfig.chooseWorkers]
 }
 
 type forwarderHandle = backend.Handle[forwarderAPI]
@@ -119,7 +120,9 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	f := newForwarder(source, publish, cfg, of)
 	f.each, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
-	f.errors = newErrorLog(activity.WorkOf(source), cfg.Logger)
+	work := activity.WorkOf(source)
+	f.sqlOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
+	f.errors = newErrorLog(work, cfg.Logger)
 	f.countActivity()
 	if store, ok := source.(pauses.Source); ok {
 		f.paused.use(store)
@@ -166,7 +169,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	s := newSession(ctx, f) // only this goroutine uses s, so it can read s without the lock
-	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch)
+	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, false)
 	if err != nil {
 		return 0, err
 	}

@@ -25,6 +25,7 @@ func (r *run) fetch(ctx context.Context) {
 	if r.polled {
 		idle = quickPolls // the shared poll covers the startup
 	}
+	speculative := false
 	var failures failureStreak
 	var timeout timeutil.Timeout
 	for ctx.Err() == nil {
@@ -35,8 +36,10 @@ func (r *run) fetch(ctx context.Context) {
 		}
 		limit = min(limit, maxRows)
 		limited, done := timeout.Start(ctx)
-		items, err := r.claim(limited, limit, perKey)
+		r.unblocked.clear() // this claim sees every outcome that is written by now
+		items, err := r.claim(limited, limit, perKey, speculative)
 		done()
+		speculative = false
 		if err != nil {
 			if ctx.Err() == nil {
 				timeutil.Sleep(ctx, failures.failed(r.f, logClaimFailed, err))
@@ -64,7 +67,7 @@ func (r *run) fetch(ctx context.Context) {
 		}
 		// Wait until new rows are committed, a row that blocked its ordering key is finished, or the
 		// next poll is due.
-		r.awaitRows(ctx, r.pollAfter(idle))
+		speculative = !r.awaitRows(ctx, r.pollAfter(idle))
 		idle++
 	}
 }
@@ -250,13 +253,17 @@ func (s *session) wakePeers() {
 	}
 }
 
-// awaitRows waits until new rows may be due, for at most d.
-func (s *session) awaitRows(ctx context.Context, d time.Duration) {
+// awaitRows waits until new rows may be due, for at most d. It reports whether a signal has announced them.
+func (s *session) awaitRows(ctx context.Context, d time.Duration) (announced bool) {
 	select {
 	case <-s.f.source.Wake():
 		s.wakePeers()
+		return true
 	case <-s.claimNow:
+		return true
+	case <-s.unblocked:
 	case <-time.After(d):
 	case <-ctx.Done():
 	}
+	return false
 }

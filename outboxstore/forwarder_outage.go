@@ -13,7 +13,7 @@ import (
 // the leased rows.
 
 func (c ForwarderConfig) outage() outage.Config {
-	return outage.Config{MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxBackoff: c.MaxPause, Poll: c.Poll, WriteLinger: writeLinger}
+	return outage.Config{MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxBackoff: c.MaxPause, Poll: c.Poll, WriteLinger: writeAllowance}
 }
 
 func (it *item) outageRow() outage.Row {

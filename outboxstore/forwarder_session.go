@@ -54,10 +54,11 @@ type session struct {
 	addedWorkers, successes int
 	backedOff               bool
 
-	writing  sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
-	changed  wake       // signaled when there are outcomes to write
-	room     wake       // signaled when outcomes were written, so fewer rows are held
-	claimNow wake       // signaled to claim early, such as when a key is unblocked or the broker recovers
+	writing   sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
+	changed   wake       // signaled when there are outcomes to write
+	room      wake       // signaled when outcomes were written, so fewer rows are held
+	claimNow  wake       // signaled to claim early, such as after a notification or when the broker recovers
+	unblocked wake       // signaled when the outcome of a row with an ordering key was written
 
 	partitionLogged time.Time // when an unavailable partition was last logged
 }
@@ -65,18 +66,18 @@ type session struct {
 func newSession(ctx context.Context, f *Forwarder) *session {
 	return &session{
 		f: f, ending: ctx, held: map[int64]*item{}, broker: outage.NewDetector(f.cfg.outage()), throttle: outage.NewThrottle(f.cfg.outage()),
-		changed: newWake(), room: newWake(), claimNow: newWake(),
+		changed: newWake(), room: newWake(), claimNow: newWake(), unblocked: newWake(),
 	}
 }
 
-// claim leases rows and adds them to the session.
-func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error) {
+// claim leases rows and adds them to the session. For speculative, see [storage.Options].
+func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool) ([]*item, error) {
 	// Read the local clock before the database reads its clock, so that the local estimate of the
 	// lease's expiry is never late.
 	start := time.Now()
 	claimed, state, err := s.f.claimRows(ctx, ClaimRequest{
 		Owner: s.f.cfg.Owner, Limit: limit, Lease: s.f.cfg.Lease, PerKey: min(perKey, limit), MaxBytes: s.f.cfg.BatchBytes,
-	})
+	}, speculative)
 	if err != nil {
 		return nil, err
 	}
@@ -97,8 +98,8 @@ func (s *session) claim(ctx context.Context, limit, perKey int) ([]*item, error)
 			//
 			// The delay starts short and grows with the running call's duration, because a row of
 			// an inbox queue can also be reclaimed just before its delivery returns.
-			delay := min(max(time.Since(earlier.started), writeLinger), s.f.cfg.Lease/4)
-			time.AfterFunc(delay+2*writeLinger, s.claimNow.signal)
+			delay := min(max(time.Since(earlier.started), writeAllowance), s.f.cfg.Lease/4)
+			time.AfterFunc(delay+2*writeAllowance, s.claimNow.signal)
 			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: delay})
 			blocked[key] = key != ""
 			s.changed.signal()

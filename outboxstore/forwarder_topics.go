@@ -175,13 +175,13 @@ func (s *pauseState) pauses(it *item) bool {
 }
 
 // claimRows calls the source's Claim method for the topics that are not paused.
-func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest) ([]Claimed, *pauseState, error) {
+func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, speculative bool) ([]Claimed, *pauseState, error) {
 	p := f.paused
 	state, err := p.current(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	opts := storage.Options{Filter: state.filter}
+	opts := storage.Options{Filter: state.filter, Speculative: speculative}
 	if f.subject.consumer == "" && p.cache.Load() == nil {
 		opts.Unpaused = p.adopt
 	}

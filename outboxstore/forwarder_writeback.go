@@ -14,12 +14,13 @@ import (
 
 // writeLinger is how long the forwarder waits for more publish results, so that it can record several
 // in one database transaction. This saves commits, which dominate the cost of a small write.
-const writeLinger = 50 * time.Millisecond
+const writeLinger = 20 * time.Millisecond
+
+// writeAllowance is the time after which a result is assumed to be in the table. It includes [writeLinger].
+const writeAllowance = 50 * time.Millisecond
 
 // writeOutcomes records publish results in the table until ctx is canceled. It collects results for up to
-// 50 ms ([writeLinger]) and writes them together. It skips that wait if no publish call is in
-// progress, because the next row of an ordering key cannot be claimed until the previous row's
-// result is recorded.
+// [writeLinger] and writes them together; see [run.shouldLinger].
 func (r *run) writeOutcomes(ctx context.Context) {
 	var failures failureStreak
 	for {
@@ -45,13 +46,27 @@ func (r *run) writeOutcomes(ctx context.Context) {
 	}
 }
 
-// shouldLinger reports whether to wait for more publish results before writing them to the table. That
-// is the case while workers are publishing, few published rows are buffered (see [refill]), and the
-// forwarder is not stopping.
+// shouldLinger reports whether to wait for more publish results before writing them to the table. Few
+// results (see [refill]) wait while workers are publishing. In a SQL outbox, they also wait while they
+// delay no other message.
 func (r *run) shouldLinger() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.active > 0 && len(r.out.complete) < r.f.refill.minWrite && !r.stopping
+	return !r.stopping && len(r.out.complete) < r.f.refill.minWrite && (r.active > 0 || r.f.sqlOutbox && r.delaysNothing())
+}
+
+// delaysNothing reports whether all leased rows are published and keep no other row from
+// being claimed. A row with an ordering key blocks that key in every process. The caller must hold r.mu.
+func (r *run) delaysNothing() bool {
+	if len(r.held) == 0 || len(r.held) != len(r.out.complete) || r.out.count() != len(r.out.complete) {
+		return false
+	}
+	for _, it := range r.held {
+		if it.claimed.Envelope.OrderingKey != "" {
+			return false
+		}
+	}
+	return !r.atByteLimit()
 }
 
 // renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
@@ -82,6 +97,10 @@ type outcomes struct {
 	reject   []Rejection
 	release  []Release
 	unclaim  []Release // releases that also undo the attempt; see [session.unclaim]
+}
+
+func (o *outcomes) count() int {
+	return len(o.complete) + len(o.reject) + len(o.release) + len(o.unclaim)
 }
 
 // flush writes the buffered completions, rejections and lease releases to the table. Those that
@@ -162,7 +181,7 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 		}
 	}
 	if unblocked {
-		s.claimNow.signal()
+		s.unblocked.signal()
 		if s.f.filters() { // the key's next row may belong to another forwarder
 			s.wakePeers()
 		}
@@ -174,7 +193,7 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 func (s *session) pending() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.out.complete)+len(s.out.reject)+len(s.out.release)+len(s.out.unclaim) > 0
+	return s.out.count() > 0
 }
 
 // renew extends the leases of this forwarder's rows, including those whose result is not written

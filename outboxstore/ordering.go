@@ -40,6 +40,13 @@ func (w wake) signal() {
 	}
 }
 
+func (w wake) clear() {
+	select {
+	case <-w:
+	default:
+	}
+}
+
 // afterCommit calls rewind and wakes the forwarders after the transaction of ctx commits.
 //
 // A joined transaction has no commit hook, so rewind is never called. Forwarders then find the rows

@@ -21,6 +21,8 @@ type sqlQueue struct {
 	sql     *queueStatements
 	table   *sqlTable
 	cursors *cursor.Set // owned by [sqlOrdering]
+
+	completion completion
 }
 
 // queueStatements describes how a dialect claims and completes rows.
@@ -31,6 +33,8 @@ type queueStatements struct {
 	marked                     bool // they take a key mark, and return the next one in their last column
 
 	beforeClaim  bool // the statement before_claim must precede a claim
+	beforeOne    bool // before_claim_one replaces it for a single row
+	claimable    bool // the statement claimable can precede a speculative claim
 	canFilter    bool // a claim can have a topic filter
 	markedSearch bool // such a claim searches with claimable_keys_marked
 
@@ -40,21 +44,23 @@ type queueStatements struct {
 type claimStatement struct {
 	name    string // [sqlrun.Skip] if the dialect lacks the statement
 	expired bool   // it returns the column lease_expired, which custom dialects can lack
+	one     string // its variant for a single row, or [sqlrun.Skip]
 }
 
 type completeStatement struct {
-	name    string
-	byClaim bool // it takes rows grouped by lease token; in older dialects, it takes a token per row
+	name         string
+	byClaim      bool   // it takes rows grouped by lease token; in older dialects, it takes a token per row
+	small, large string // see [completion]; [sqlrun.Skip] if the dialect lacks them
 }
 
 func chooseQueueStatements(t *sqlTable) *queueStatements {
 	claim := func(names ...string) claimStatement {
 		name := t.db.Choose(names...)
-		return claimStatement{name, !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired")}
+		return claimStatement{name, !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired"), t.db.Choose(name + "_one")}
 	}
 	complete := func(grouped, older string) completeStatement {
 		if t.db.Has(grouped) {
-			return completeStatement{name: grouped, byClaim: true}
+			return completeStatement{name: grouped, byClaim: true, small: t.db.Choose(older + "_small"), large: t.db.Choose(older + "_large")}
 		}
 		return completeStatement{name: older}
 	}
@@ -64,6 +70,8 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 		bounded:      t.db.Has("claim_marked") || t.db.Has("claim_bounded"),
 		marked:       t.db.Has("claim_marked"),
 		beforeClaim:  t.db.Has("before_claim"),
+		beforeOne:    t.db.Has("before_claim_one"),
+		claimable:    t.db.Has("claimable"),
 		canFilter:    canFilter(t.db),
 		markedSearch: t.db.Has("claimable_keys_marked"),
 		complete:     complete("complete_claims", "complete"),

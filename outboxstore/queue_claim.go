@@ -3,7 +3,6 @@ package outboxstore
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -11,11 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // ClaimRequest holds the parameters of [Store.Claim].
@@ -114,6 +110,9 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	}
 	scan := q.cursors.OfTopic(opts.Topic)
 	c := &claim{queue: q, room: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
+	if opts.Speculative && c.findsNothing(ctx) {
+		return nil, nil
+	}
 	if err := c.run(ctx); err != nil {
 		q.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
 		if len(c.rows) == 0 {
@@ -218,185 +217,10 @@ func (r *ClaimRequest) filledBy(rows []Claimed) bool {
 	return len(rows) >= r.Limit || totalBytes(rows) >= r.MaxBytes
 }
 
-// claim is one call of [Store.Claim] without a topic filter. It may run several statements.
-//
-// It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
-// cheaply. If most keys are not due, it finds them by due time instead.
-type claim struct {
-	queue *sqlQueue
-	room  ClaimRequest // the limits that remain
-	topic string       // see [storage.Options]
-	scan  *cursor.Scan
-	pos   cursor.Position
-	rows  []Claimed
-
-	byDueTime bool // the database can find ordering keys by due time
-}
-
-func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
-
-func (c *claim) run(ctx context.Context) error {
-	if !c.pos.Keyed && c.queue.sql.keyless.name != sqlrun.Skip {
-		if complete, err := c.claimKeyless(ctx); err != nil || complete {
-			return err
-		}
-	}
-	if c.pos.Sparse {
-		if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
-			return err
-		}
-	}
-	tryDue := !c.pos.Sparse
-	for range cursor.MaxSegments {
-		stopped, err := c.claimNextKeys(ctx)
-		if err != nil || c.filled() {
-			return err
-		}
-		if stopped != "" && c.byDueTime && tryDue {
-			if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
-				return err
-			}
-			tryDue = false
-		}
-		switch found := len(c.rows) > 0; {
-		case found && c.pos.AfterKey != "" && stopped == "": // fill up from the first key
-			c.pos.AfterKey = ""
-			_, err = c.claimNextKeys(ctx)
-			return err
-		case found, c.pos.AfterKey == stopped: // or scanned all keys without finding any
-			return nil
-		}
-		c.pos.AfterKey = stopped // continue with the next keys, or wrap around to the first key
-	}
-	return nil
-}
-
-// claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys.
-// If an unfinished row has a key, it leases nothing and reports false. The scan then stops using
-// that statement.
-func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
-	claimed, keyed, _, err := c.lease(ctx, c.queue.sql.keyless, c.pos)
-	if err != nil {
-		return false, err
-	}
-	rows := cursorRows(claimed)
-	if c.pos.KeysFrom == cursor.NoKeyMark && keyed == "" {
-		c.scan.ScannedAllKeys(rows, 0, time.Now())
-	}
-	c.scan.SeenKeyless(rows, keyed != "")
-	return keyed == "", nil
-}
-
-// claimNextKeys leases rows without an ordering key, and those of the keys after the cursor. It
-// returns the key at which the scan stopped, or "" if the scan reached the last key.
-func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
-	claimed, stopped, oldest, err := c.lease(ctx, c.queue.sql.nextKeys, c.pos)
-	if err != nil {
-		return "", err
-	}
-	if c.queue.db.Work().Dialect().Name == dialect.SQLite.Name && !c.filled() {
-		stopped = "" // on SQLite, such a claim has scanned every key
-	}
-	rows := cursorRows(claimed)
-	if c.pos.KeysFrom == cursor.NoKeyMark && c.pos.AfterKey == "" && stopped == "" {
-		c.scan.ScannedAllKeys(rows, oldest, time.Now())
-	}
-	c.scan.Seen(rows, stopped)
-	return stopped, nil
-}
-
-// claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. It
-// reports whether it has seen all such keys.
-func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
-	pos := c.pos
-	pos.KeysFrom = cursor.NoKeyMark
-	claimed, more, _, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
-	if c.queue.db.Dropped(err) {
-		more = "+"
-	} else if err != nil {
-		return false, err
-	}
-	c.scan.SeenByDueTime(cursorRows(claimed), more == "", time.Now())
-	return more == "", nil
-}
-
-// lease runs a claim statement in a transaction of its own, and adds its rows to c. It also returns
-// the statement's first and last columns.
-func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.Position) (claimed []Claimed, stopped string, oldest int64, err error) {
-	q, receipt := c.queue, rand.Text()
-	var last sql.NullInt64
-	err = q.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
-		claimed, stopped = nil, ""
-		var row claimedRow
-		dest := row.dest()
-		if statement.expired {
-			dest = append(dest, &row.expired)
-		}
-		if q.sql.marked {
-			dest = append(dest, &last)
-		}
-		if err := q.prepareClaim(ctx); err != nil {
-			return err
-		}
-		if q.sql.dueKeys.name != sqlrun.Skip {
-			if c.byDueTime, err = q.db.Indexed(ctx); err != nil {
-				return err
-			}
-		}
-		if statement == q.sql.dueKeys && !c.byDueTime { // the indexes were dropped
-			stopped = "+"
-			return nil
-		}
-		return q.db.Each(ctx, statement.name, c.args(pos, receipt), func(scan sqlrun.Scan) error {
-			if err := scan(dest...); err != nil {
-				return err
-			}
-			stopped = max(stopped, value(row.stopped))
-			if row.seq != nil {
-				if claimed == nil {
-					claimed = make([]Claimed, 0, min(max(1, pos.Expected), c.room.Limit))
-				}
-				claimed = append(claimed, row.claimed(receipt))
-			}
-			return nil
-		})
-	}, uow.At(sql.LevelReadCommitted))
-	if err != nil {
-		return nil, "", 0, err
-	}
-	c.room.Limit -= len(claimed)
-	if c.room.MaxBytes -= totalBytes(claimed); c.room.MaxBytes <= 0 && pos.Full {
-		c.scan.RepeatFull()
-	}
-	if c.rows == nil {
-		c.rows = claimed
-	} else {
-		c.rows = append(c.rows, claimed...)
-	}
-	return claimed, stopped, last.Int64, nil
-}
-
 // prepareClaim must precede the other statements of a claim's transaction.
 func (q *sqlQueue) prepareClaim(ctx context.Context) error {
 	if !q.sql.beforeClaim {
 		return nil
 	}
-	return q.db.Each(ctx, "before_claim", nil, func(sqlrun.Scan) error { return nil })
-}
-
-// args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
-func (c *claim) args(pos cursor.Position, receipt string) []any {
-	q, request := c.queue, c.room
-	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full}
-	if !q.sql.bounded {
-		return q.table.scoped(args...)
-	}
-	args = append(args, request.MaxBytes)
-	if !q.table.isOutbox() {
-		args = append(args, *q.table.scope, c.topic)
-	}
-	if q.sql.marked {
-		args = append(args, pos.KeysFrom)
-	}
-	return args
+	return q.db.Setup(ctx, "before_claim")
 }

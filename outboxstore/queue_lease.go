@@ -52,7 +52,7 @@ type wireLease struct {
 //
 // The following rules apply to Complete, [Store.Release], [Store.Renew] and [Store.Reject]:
 //
-//   - They update, in one transaction, only the rows whose lease token still matches.
+//   - They update only the rows whose lease token still matches.
 //   - They return a [*LeaseLostError] that lists any other rows.
 //   - They ignore the cancellation of ctx, and time out after 10 seconds.
 func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, error) {
@@ -61,18 +61,6 @@ func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, e
 	}
 	ctx, opts := storage.TakeOptions(ctx)
 	return s.queue.complete(ctx, opts, leases, keep)
-}
-
-func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []Lease, keep bool) (int, error) {
-	statement := q.sql.complete
-	if !keep {
-		statement = q.sql.remove
-	}
-	c, list := leaseChange{op: "complete", statement: statement.name}, plain(leases)
-	if statement.byClaim {
-		return q.change(ctx, opts, c, list, byClaim(leases))
-	}
-	return q.change(ctx, opts, c, list, list)
 }
 
 // Release ends leases without counting a rejection, so that the rows can be claimed again. It
@@ -134,50 +122,59 @@ type leaseChange struct {
 // returns the number of rows changed. sent is the statement's JSON argument: the same leases, in
 // the form that the statement expects.
 func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, sent any, more ...any) (int, error) {
-	if len(list) == 0 {
-		return 0, nil
-	}
-	text := sqlrun.JSON(sent)
-	var changed []int64
-	err := q.settle(ctx, opts.Abort, func(ctx context.Context) error {
+	return q.settle(ctx, opts, c.op, list, func(ctx context.Context) ([]int64, error) {
+		return q.write(ctx, c, list, append([]any{sqlrun.JSON(sent)}, more...))
+	})
+}
+
+// write runs the statement of c in a new transaction, and returns the sequence numbers of the changed rows.
+func (q *sqlQueue) write(ctx context.Context, c leaseChange, list []wireLease, args []any) (changed []int64, err error) {
+	err = q.db.Own(ctx, func(ctx context.Context) error {
 		changed = make([]int64, 0, len(list))
-		var seq int64
-		dest := []any{&seq}
-		err := q.db.Each(ctx, c.statement, append([]any{text}, more...), func(scan sqlrun.Scan) error {
-			err := scan(dest...)
-			changed = append(changed, seq)
-			return err
-		})
-		if err != nil || c.after == nil {
+		if err := q.db.Each(ctx, c.statement, args, appendSeq(&changed)); err != nil || c.after == nil {
 			return err
 		}
 		return c.after(ctx, list, changed)
-	})
-	if err != nil {
-		return 0, fmt.Errorf("outboxstore: %s: %w", c.op, err)
+	}, uow.At(sql.LevelReadCommitted))
+	return changed, err
+}
+
+// appendSeq returns a function that appends the only column of a row to seqs.
+func appendSeq(seqs *[]int64) func(sqlrun.Scan) error {
+	var seq int64
+	dest := []any{&seq}
+	return func(scan sqlrun.Scan) error {
+		err := scan(dest...)
+		*seqs = append(*seqs, seq)
+		return err
 	}
-	q.cursors.Enqueue(opts.EndedKeys)
-	return len(changed), lost(c.op, list, changed)
 }
 
 // settleTimeout is the timeout for a write that ignores the cancellation of the caller's context.
 const settleTimeout = 10 * time.Second
 
-// settle runs fn in a new transaction and ignores the cancellation of ctx. It is used to record
+// settle calls write for the leases in list, and ignores the cancellation of ctx. It is used to record
 // publish results, which must be written even during shutdown. A message whose publication is not
 // recorded is published again, and a lease that is not released blocks its row until it expires.
-// Canceling abort, which may be nil, ends the write.
-func (q *sqlQueue) settle(ctx, abort context.Context, fn func(ctx context.Context) error) error {
+// Canceling opts.Abort, which may be nil, ends the write.
+func (q *sqlQueue) settle(ctx context.Context, opts storage.Options, op string, list []wireLease, write func(context.Context) ([]int64, error)) (int, error) {
+	if len(list) == 0 {
+		return 0, nil
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
-	if abort != nil {
-		defer context.AfterFunc(abort, cancel)()
+	if opts.Abort != nil {
+		defer context.AfterFunc(opts.Abort, cancel)()
 	}
-	err := q.db.Own(ctx, fn, uow.At(sql.LevelReadCommitted))
-	if err != nil && abort != nil && abort.Err() != nil {
-		return errShutdownTimeout // callers would mistake context.Canceled for a clean shutdown
+	changed, err := write(ctx)
+	if err != nil {
+		if opts.Abort != nil && opts.Abort.Err() != nil {
+			err = errShutdownTimeout // callers would mistake context.Canceled for a clean shutdown
+		}
+		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
-	return err
+	q.cursors.Enqueue(opts.EndedKeys)
+	return len(changed), lost(op, list, changed)
 }
 
 var errShutdownTimeout = errors.New("the database did not respond before the forwarder's shutdown deadline")
@@ -208,24 +205,4 @@ func plain(leases []Lease) []wireLease {
 		list[i] = wireLease{Seq: l.Seq, Receipt: l.Receipt}
 	}
 	return list
-}
-
-// wireClaim is the JSON form of rows that share a lease token. Complete runs for every message, and
-// the database parses this form twice as fast as one JSON object per row.
-type wireClaim struct {
-	Receipt string  `json:"receipt"`
-	Seqs    []int64 `json:"seqs"`
-}
-
-func byClaim(leases []Lease) (claims []wireClaim) {
-	at := map[string]int{}
-	for _, l := range leases {
-		i, known := at[l.Receipt]
-		if !known {
-			i = len(claims)
-			at[l.Receipt], claims = i, append(claims, wireClaim{Receipt: l.Receipt})
-		}
-		claims[i].Seqs = append(claims[i].Seqs, l.Seq)
-	}
-	return claims
 }

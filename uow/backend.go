@@ -37,6 +37,31 @@ func (a internalAPI) StandardPool() *sql.DB {
 	return std.db
 }
 
+// CanAutocommit reports whether a write may use [UnitOfWork.Look]. That requires a built-in adapter,
+// because a custom Looker expects only reads. It also excludes a write that may need the overflow connection.
+func (a internalAPI) CanAutocommit(ctx context.Context) bool {
+	if a.work.overflow == nil {
+		return false
+	}
+	_, poolIsFull := a.work.gate.LeaseWait(ctx)
+	return !poolIsFull
+}
+
+// DeferSetup sends a statement together with BEGIN and the first query of the transaction of ctx, and
+// discards its result. It reports false if the driver cannot do that, or if BEGIN has been sent.
+func (a internalAPI) DeferSetup(ctx context.Context, statement string) bool {
+	t := a.work.find(ctx)
+	if t == nil {
+		return false
+	}
+	d, deferred := t.conn.(*deferredConn)
+	if !deferred || d.conn != nil {
+		return false
+	}
+	batch, ok := d.reserved.(interface{ DeferSetup(statement string) bool })
+	return ok && batch.DeferSetup(statement)
+}
+
 // Monitor returns the pool's monitor of half-open connections, or nil if it has none.
 func (a internalAPI) Monitor() *halfopen.Monitor {
 	if monitored, ok := a.work.beginner.(halfopen.Monitored); ok {

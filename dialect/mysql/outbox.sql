@@ -316,6 +316,15 @@ SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.receipt = g.receipt AND
 DELETE o, a, b FROM {claims} {row outbox_messages} {with_ids}
 WHERE o.receipt = g.receipt AND o.state = 'leased';
 
+-- See claimable in postgres/outbox.sql. It ignores $2.
+-- name: claimable
+SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
+    (SELECT 1 AS free FROM outbox_messages AS o FORCE INDEX (outbox_messages_due)
+     WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= {now}
+       AND o.due_at >= IF($1 > -72057594037927936, $1, -9223372036854775807 - 1) LIMIT 1)
+    UNION ALL
+    (SELECT {free o} FROM outbox_messages AS o FORCE INDEX (outbox_messages_order) WHERE o.lane >= '' LIMIT 32)) AS unfinished;
+
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.

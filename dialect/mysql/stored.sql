@@ -203,6 +203,15 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
      (SELECT ordering_key FROM inbox_stored FORCE INDEX (inbox_stored_time)
       WHERE {is_retry_queue $11} AND consumer = {owner $11} AND state = 'accepted' AND due_at <= {now} ORDER BY due_at {1}, seq {1} LIMIT $7))
 
+-- See claimable in postgres/stored.sql. It ignores $2.
+-- name: claimable
+SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
+    (SELECT 1 AS free FROM inbox_stored AS o FORCE INDEX (inbox_stored_due)
+     WHERE o.consumer = $3 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now}
+       AND o.due_at >= IF($1 > -72057594037927936, $1, -9223372036854775807 - 1) LIMIT 1)
+    UNION ALL
+    (SELECT COALESCE(o.lease_until, o.due_at) <= {now} FROM inbox_stored AS o FORCE INDEX (inbox_stored_order) WHERE o.consumer = $3 AND o.lane >= '' LIMIT 32)) AS unfinished;
+
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.

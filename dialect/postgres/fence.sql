@@ -40,6 +40,17 @@ SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
 --
 -- Arguments: $1 sequence number, $2 lease token.
 -- name: fence_one
+{fence_one};
+
+-- Like fence_one. If it returns a row, it has also done the work of restore_settings in planner.sql,
+-- whose argument is $3.
+-- name: fence_one_restoring
+{fence_one}, string_to_array($3::text, ' ') AS s
+WHERE concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
+             set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),
+             set_config('max_parallel_workers_per_gather', s[6], true)) <> '';
+
+-- part: fence_one
 WITH handled AS (
     UPDATE inbox_stored
     SET state = 'processed', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
@@ -50,7 +61,7 @@ WITH handled AS (
     SET state = 'p', recorded_at = now()
     WHERE consumer = (SELECT consumer FROM handled) AND message_id = (SELECT message_id FROM handled) AND state = 'a'
 )
-SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
+SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled
 
 -- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
 -- token is no longer current. It also deletes the message's inbox row, so that a replay or a new

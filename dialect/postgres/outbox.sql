@@ -215,6 +215,67 @@ FROM (SELECT max(ordering_key) AS ordering_key FROM keys
       WHERE passed >= $7::int OR found_before + free::int >= $4::int) AS stop
 LEFT JOIN claimed ON true;
 
+-- Like claim_marked, for a queue that has no unfinished row with an ordering key. It is cheaper
+-- to plan and to start. If the queue has such a row, it leases nothing and its first column is '+'.
+-- It ignores $5 to $7.
+-- name: claim_keyless
+WITH keyed AS MATERIALIZED (
+    SELECT '+' AS found, $5::int, $6::text, $7::int FROM ({next_key true}) AS first
+), due AS MATERIALIZED ({due}), {expired}, oldest AS (
+    SELECT * FROM due UNION ALL SELECT * FROM expired ORDER BY since, seq LIMIT $4::int
+), {claimed ANY (ARRAY(
+    SELECT seq FROM (SELECT seq, sum(bytes) OVER (ORDER BY since, seq ROWS UNBOUNDED PRECEDING) - bytes AS bytes_before FROM oldest) AS sized
+    WHERE bytes_before < $10::bigint AND NOT EXISTS (SELECT FROM keyed)))}
+SELECT (SELECT found FROM keyed), claimed.*, NULL::bigint FROM (SELECT) AS always LEFT JOIN claimed ON true;
+
+-- A cheaper claim_marked for the case that at most one row is free. If it cannot tell the result of
+-- claim_marked, it leases nothing and its first column is '+'. That happens if several rows are free, if
+-- the free row is locked or blocked, or if it has stopped reading at 32 rows. It ignores expired leases
+-- without an ordering key.
+--
+-- Arguments: $1 to $3 as in claim_marked; $4 and $5 are $8 and $11 of that statement.
+-- name: claim_marked_one
+WITH found AS MATERIALIZED (
+    SELECT min(seq) FILTER (WHERE free) AS seq, count(*) FILTER (WHERE free) > 1 OR count(*) >= 32 AS more, min(seq) AS oldest
+    FROM ((SELECT o.seq, true AS free FROM outbox_messages AS o {due_from $4} LIMIT 2)
+          UNION ALL (SELECT o.seq, {free} FROM outbox_messages AS o {keyed_from $5} LIMIT 32)) AS unfinished
+), {claimed (
+    SELECT o.seq FROM outbox_messages AS o
+    WHERE o.seq = (SELECT seq FROM found WHERE NOT more) AND {free} AND coalesce(o.seq = (
+        SELECT h.seq FROM outbox_messages AS h
+        WHERE h.state IN ('pending', 'leased') AND h.ordering_key BETWEEN o.ordering_key AND o.ordering_key
+        ORDER BY h.ordering_key, h.seq LIMIT 1), o.ordering_key IS NULL)
+    FOR UPDATE SKIP LOCKED)}
+SELECT CASE WHEN more OR found.seq IS DISTINCT FROM claimed.seq THEN '+' END, claimed.*, oldest FROM found LEFT JOIN claimed ON true;
+
+-- Reports whether a claim may find rows, apart from expired leases without an ordering key. A wrong
+-- true costs only a needless claim. The statement runs outside a transaction. If the default isolation level is
+-- Serializable, it reads nothing, because its predicate locks would abort the application's transactions.
+--
+-- Arguments: $1 and $2 are $8 and $11 of claim_marked.
+-- name: claimable
+SELECT CASE WHEN current_setting('transaction_isolation') = 'serializable' THEN true ELSE (
+    SELECT count(*) >= 32 OR bool_or(free) IS TRUE
+    FROM ((SELECT true AS free FROM outbox_messages AS o, {by_index} {due_from $1} LIMIT 1)
+          UNION ALL (SELECT {free} FROM outbox_messages AS o, {by_index} {keyed_from $2} LIMIT 32)) AS unfinished) END;
+
+-- Whether the row o is due, or its lease has expired.
+-- part: free
+(CASE o.state WHEN 'pending' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
+
+-- Selects the due rows without an ordering key, from the time in the argument {1}. A subquery hides the
+-- argument from the planner, which therefore keeps one plan instead of planning each execution.
+-- part: due_from
+WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= now() AND o.due_at >= (SELECT {earliest {1}}) ORDER BY o.due_at, o.seq
+
+-- Selects the unfinished rows with an ordering key, from the mark in the argument {1}.
+-- part: keyed_from
+WHERE o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL AND o.seq >= (SELECT {1}::bigint) ORDER BY o.ordering_key, o.seq
+
+-- The earliest due time in the argument {1}.
+-- part: earliest
+CASE WHEN {1}::bigint > -72057594037927936 THEN 'epoch'::timestamptz + {1}::bigint * interval '1 microsecond' ELSE '-infinity' END
+
 -- Like claim_marked, but ignores $6. It examines the ordering keys of the $7 rows that became due
 -- last, and those of expired leases if $9 is true, so keys that are not due cost nothing. The first
 -- column is '+' if more rows may be due, and NULL otherwise. The last column is NULL.
@@ -234,7 +295,7 @@ WITH recent AS MATERIALIZED (
         SELECT head.seq FROM (SELECT * FROM recent UNION SELECT * FROM lapsed) AS k
         CROSS JOIN LATERAL ({next_key o.ordering_key >= k.ordering_key AND o.ordering_key <= k.ordering_key}) AS head
         WHERE head.free AND $6::text IS NOT NULL))
-      AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
+      AND {free}
     ORDER BY o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), {lease}
 SELECT CASE WHEN greatest((SELECT count(*) FROM recent), (SELECT count(*) FROM lapsed)) >= $7::int THEN '+' END, claimed.*, NULL::bigint
@@ -262,14 +323,14 @@ ORDER BY o.ordering_key, o.seq LIMIT 1
 -- part: due
 SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
     WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= now() {1}
-      AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
+      AND o.due_at >= {earliest $8}
     ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 
 -- part: lanes
 heads AS MATERIALIZED (
     SELECT o.seq, o.ordering_key FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM scan WHERE free))
-      AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
+      AND {free}
     FOR UPDATE SKIP LOCKED
 ), lanes AS MATERIALIZED (
     SELECT lane.seq, lane.since, lane.bytes, lane.rank, head.ordering_key
@@ -287,13 +348,17 @@ heads AS MATERIALIZED (
     WHERE lane.free
 )
 
--- Leases the oldest of the rows in lanes and due, and of those whose lease has expired.
--- part: pick
+-- Locks the rows without an ordering key whose lease has expired.
+-- part: expired
 expired AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM outbox_messages AS o
     WHERE $9::boolean AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < now() {1}
     ORDER BY o.lease_until, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
-), oldest AS (
+)
+
+-- Leases the oldest of the rows in lanes and due, and of those whose lease has expired.
+-- part: pick
+{expired {1}}, oldest AS (
     SELECT seq, since, bytes, 1 AS rank, NULL AS ordering_key FROM due
     UNION ALL SELECT seq, since, bytes, 1, NULL FROM expired
     UNION ALL SELECT seq, since, bytes, rank, ordering_key FROM lanes
@@ -305,17 +370,20 @@ expired AS MATERIALIZED (
 ), held AS MATERIALIZED (
     SELECT o.seq FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NOT NULL))
-      AND (CASE o.state WHEN 'pending' THEN o.due_at <= now() WHEN 'leased' THEN o.lease_until < now() ELSE false END)
+      AND {free}
     FOR UPDATE SKIP LOCKED
 ), whole AS (
     SELECT p.seq, p.rank, row_number() OVER (PARTITION BY p.ordering_key ORDER BY p.seq) AS place
     FROM picked AS p JOIN held USING (seq)
-), claimed AS (
+), {claimed ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NULL UNION ALL SELECT seq FROM whole WHERE rank = place))}
+
+-- Leases the rows whose sequence number equals {1}.
+-- part: claimed
+claimed AS (
     UPDATE outbox_messages AS o
     SET state = 'leased', attempt = o.attempt + 1, lease_owner = $1::text, receipt = $2::text,
         lease_until = clock_timestamp() + $3::bigint * interval '1 microsecond'
-    WHERE o.seq = ANY (ARRAY(SELECT seq FROM picked WHERE ordering_key IS NULL
-                             UNION ALL SELECT seq FROM whole WHERE rank = place))
+    WHERE o.seq = {1}
     RETURNING o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
               o.payload, o.metadata, o.content_type, o.source,
               (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint AS occurred,
@@ -468,8 +536,7 @@ WITH g AS MATERIALIZED (
     SELECT l.receipt, translate(l.seqs, '[]', '{}')::bigint[] AS seqs
     FROM json_to_recordset($1::text::json) AS l(receipt text, seqs text)
 )
-UPDATE outbox_messages
-SET state = 'forwarded', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+{complete}
 WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND receipt = ANY (ARRAY(SELECT receipt FROM g))
   AND ((SELECT count(*) FROM g) = 1 OR (seq, receipt) IN (SELECT unnest(seqs), receipt FROM g))
 RETURNING seq;
@@ -489,6 +556,44 @@ DELETE FROM outbox_messages
 WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND receipt = ANY (ARRAY(SELECT receipt FROM g))
   AND ((SELECT count(*) FROM g) = 1 OR (seq, receipt) IN (SELECT unnest(seqs), receipt FROM g))
 RETURNING seq;
+
+-- The next four statements do the work of complete_claims and remove_claims for a few rows, without a
+-- transaction or planner settings. Each changes rows only at the table sizes at which its plan is cheap.
+-- The library repeats the work for any other row; see completion in package outboxstore.
+--
+-- Arguments: $1 JSON array of {seq, receipt}, where receipt is the lease token.
+-- name: complete_small
+{complete} FROM {few_leases {small}};
+
+-- name: complete_large
+{complete} FROM {few_leases {large}};
+
+-- name: remove_small
+DELETE FROM outbox_messages AS o USING {few_leases {small}};
+
+-- name: remove_large
+DELETE FROM outbox_messages AS o USING {few_leases {large}};
+
+-- part: complete
+UPDATE outbox_messages AS o
+SET state = 'forwarded', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+
+-- A size in bytes at which any plan is cheap. A partitioned table has the size 0.
+-- part: small
+BETWEEN 1 AND 10 * 8192
+
+-- A size at which a scan costs more than twice as much as fetching a row by its ctid, with any statistics.
+-- part: large
+* current_setting('seq_page_cost')::float8 > 2 * current_setting('block_size')::int * current_setting('random_page_cost')::float8
+
+-- Selects the rows in $1, if the table's size meets the condition {1}. num_nulls makes the planner expect
+-- one row. At a stricter default isolation level, the statement could cause serialization failures.
+-- part: few_leases
+json_to_recordset($1::text::json) AS l(seq bigint, receipt text), LATERAL (
+    SELECT h.ctid AS place FROM outbox_messages AS h, {by_index} WHERE h.seq BETWEEN l.seq AND l.seq ORDER BY h.seq LIMIT 1) AS found
+WHERE (SELECT pg_relation_size('outbox_messages') {1} AND current_setting('transaction_isolation') = 'read committed')
+  AND num_nulls(l.seq) = 0 AND o.ctid = found.place AND (o.seq = l.seq AND o.receipt = l.receipt AND o.state = 'leased') IS TRUE
+RETURNING o.seq
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose

@@ -2,12 +2,13 @@
 --
 -- A connection keeps a statement's plan until the table is next analyzed. A plan that was made for
 -- an almost empty table, or for a consumer that the statistics do not know, can read every row. Each
--- statement is protected from that in one of three ways:
+-- statement is protected from that in one of four ways:
 --   - Most statements run after use_indexes.
 --   - A lookup in a handler's transaction, or outside a transaction, has only one cheap plan; see
 --     by_index.
---   - A frequent UPDATE in a handler's transaction runs after use_indexes only while its tables are
---     small; see while_small.
+--   - A frequent UPDATE of the inbox runs after use_indexes only while its tables are small; see
+--     while_small.
+--   - A write outside a transaction checks the table's size; see complete_small in outbox.sql.
 --
 -- Settings cannot choose between two indexes. A statement therefore either orders its rows as only
 -- the intended index does, or hides its other conditions from the planner with IS TRUE. A join
@@ -161,6 +162,7 @@ queues(name) AS (
 (idempotency_key IS NULL OR (SELECT keys FROM needed) -> ({last_segment consumer} || ' ' || idempotency_key) IS DISTINCT FROM 'true')
 
 -- Arguments: $1 the previous settings, as use_indexes returned them. The result is ignored.
+-- fence_one_restoring in fence.sql repeats this list, because a custom dialect may replace only this file.
 -- name: restore_settings
 SELECT concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
               set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),

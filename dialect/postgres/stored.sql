@@ -93,10 +93,14 @@ SELECT (SELECT json_build_array(json_build_array(seq, '', message_id, (extract(e
 FROM bound;
 
 -- Whether the consumer {1} has no row with the ID or idempotency key of the message g.
+-- The subqueries select no columns, because each column adds to the statement's startup cost.
 -- part: is_new
-NOT EXISTS (SELECT FROM {row_by_id m.consumer = {1} AND m.message_id BETWEEN g.id AND g.id})
-      AND (g.key IS NULL OR NOT EXISTS (SELECT FROM {row_by_key m.consumer = {1} AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key}))
-      AND NOT EXISTS (SELECT FROM {stored_by_id s.consumer = {retry_queue {1}} AND s.message_id BETWEEN g.id AND g.id})
+NOT EXISTS (SELECT FROM (SELECT FROM inbox_messages AS m, {by_index}
+          WHERE m.consumer = {1} AND m.message_id BETWEEN g.id AND g.id ORDER BY m.message_id LIMIT 1) AS by_id)
+      AND (g.key IS NULL OR NOT EXISTS (SELECT FROM (SELECT FROM inbox_messages AS m, {by_index}
+          WHERE m.consumer = {1} AND m.tenant_id = g.tenant AND m.idempotency_key BETWEEN g.key AND g.key ORDER BY m.idempotency_key LIMIT 1) AS by_key))
+      AND NOT EXISTS (SELECT FROM (SELECT FROM inbox_stored AS s, {by_index}
+          WHERE s.consumer = {retry_queue {1}} AND s.message_id BETWEEN g.id AND g.id ORDER BY s.message_id LIMIT 1) AS retrying)
 
 -- part: or_replace
 ON CONFLICT (consumer, message_id) DO UPDATE
@@ -257,6 +261,40 @@ WITH keyed AS MATERIALIZED (
             WHERE bytes_before < $10::bigint AND NOT EXISTS (SELECT FROM keyed)}
 SELECT (SELECT found FROM keyed), claimed.*, NULL::bigint FROM (SELECT) AS always LEFT JOIN claimed ON true;
 
+-- Replaces before_claim for claim_keyless_one, which needs the settings only in a small table.
+-- name: before_claim_one
+{while_small 10, ARRAY['inbox_stored']};
+
+-- A cheaper claim_keyless for the case that at most one row is due; see claim_marked_one in outbox.sql.
+-- $6 is the queue name.
+-- name: claim_keyless_one
+WITH found AS MATERIALIZED (
+    SELECT min(seq) AS seq, count(*) > 1 OR EXISTS (SELECT FROM ({keyed_where o.consumer = (SELECT $6::text) AND o.seq >= (SELECT $5::bigint)} LIMIT 1) AS keyed) AS more
+    FROM ({due_where o.consumer = (SELECT $6::text) AND o.due_at >= (SELECT {earliest $4})} LIMIT 2 FOR UPDATE OF o SKIP LOCKED) AS due
+), claimed AS ({lease_where o.seq = (SELECT seq FROM found WHERE NOT more)})
+SELECT CASE WHEN more THEN '+' END, claimed.*, NULL::bigint FROM found LEFT JOIN claimed ON true;
+
+-- See claimable in outbox.sql. $3 is the queue name. The library does not use it for a retry queue.
+-- name: claimable
+SELECT CASE WHEN current_setting('transaction_isolation') = 'serializable' THEN true ELSE (SELECT count(*) >= 32 OR bool_or(free) IS TRUE FROM (
+    ({due_where o.consumer = (SELECT $3::text) AND o.due_at >= (SELECT {earliest $1})} LIMIT 1)
+    UNION ALL
+    ({keyed_where o.consumer = (SELECT $3::text) AND o.seq >= (SELECT $2::bigint)} LIMIT 32)) AS unfinished) END;
+
+-- The due rows without an ordering key that meet the condition {1}.
+-- part: due_where
+SELECT o.seq, true AS free FROM inbox_stored AS o, {by_index}
+    WHERE o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now() AND {1} ORDER BY o.due_at, o.seq
+
+-- The unfinished rows with an ordering key that meet the condition {1}.
+-- part: keyed_where
+SELECT o.seq, {free_at o} <= now() AS free FROM inbox_stored AS o, {by_index}
+    WHERE o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL AND {1} ORDER BY o.ordering_key, o.seq
+
+-- See earliest in outbox.sql.
+-- part: earliest
+CASE WHEN {1}::bigint > -72057594037927936 THEN 'epoch'::timestamptz + {1}::bigint * interval '1 microsecond' ELSE '-infinity' END
+
 -- See claim_due_keys in outbox.sql. For a retry queue, recent includes the rows of the main queue,
 -- because a duplicate may block them; see or_duplicate.
 -- name: claim_due_keys
@@ -334,7 +372,7 @@ heads AS MATERIALIZED (
 due AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
     WHERE o.consumer = $11::text AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= now() {and_topic o}
-      AND o.due_at >= CASE WHEN $8::bigint > -72057594037927936 THEN 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' ELSE '-infinity' END
+      AND o.due_at >= {earliest $8}
     ORDER BY o.due_at, o.seq LIMIT $4::int FOR UPDATE SKIP LOCKED
 ), expired AS MATERIALIZED (
     SELECT o.seq, o.due_at AS since, octet_length(o.payload) + octet_length(o.metadata) AS bytes FROM inbox_stored AS o
@@ -345,17 +383,20 @@ due AS MATERIALIZED (
 -- Leases the rows whose sequence numbers the query {1} selects. The subquery sees a row as it was before.
 -- part: claimed
 claimed AS (
-    UPDATE inbox_stored AS o
+    {lease_where o.seq = ANY (ARRAY({1}))},
+              CASE WHEN o.attempt > 1 THEN (SELECT 2 - (old.lease_owner LIKE '% (claimed)')::int FROM inbox_stored AS old WHERE old.seq = o.seq) END AS lease_expired
+)
+
+-- part: lease_where
+UPDATE inbox_stored AS o
     SET state = 'leased', attempt = o.attempt + 1, lease_owner = $1::text, receipt = $2::text,
         lease_until = clock_timestamp() + $3::bigint * interval '1 microsecond'
-    WHERE o.seq = ANY (ARRAY({1}))
+    WHERE {1}
     RETURNING o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
               o.payload, o.metadata, o.content_type, o.source,
               (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint AS occurred,
               (date_part('epoch', least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint AS due,
-              o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until,
-              CASE WHEN o.attempt > 1 THEN (SELECT 2 - (old.lease_owner LIKE '% (claimed)')::int FROM inbox_stored AS old WHERE old.seq = o.seq) END AS lease_expired
-)
+              o.attempt, o.rejections, (date_part('epoch', o.lease_until) * 1000000)::bigint AS until
 
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose

@@ -282,6 +282,15 @@ DELETE FROM outbox_messages AS o
 WHERE {claimed}
 RETURNING seq;
 
+-- See claimable in postgres/outbox.sql. It needs no write lock, and ignores ?1 and ?2. A due time that
+-- another program has written as text counts as due.
+-- name: claimable
+SELECT EXISTS (SELECT ?1, ?2 FROM outbox_messages AS o WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= {now})
+    OR EXISTS (SELECT 1 FROM outbox_messages AS o WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at >= '')
+    OR (SELECT count(*) >= 32 OR total(free) > 0 FROM (
+        SELECT CASE o.state WHEN 'pending' THEN o.due_at <= {now} OR o.due_at >= '' ELSE o.lease_until < {now} END AS free FROM outbox_messages AS o
+        WHERE {by_index o} AND o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT 32));
+
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.

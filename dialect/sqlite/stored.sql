@@ -228,6 +228,15 @@ RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until,
           CASE WHEN attempt > 1 THEN (SELECT 2 - (p.owner LIKE '% (claimed)') FROM picked AS p WHERE p.seq = inbox_stored.seq) END AS lease_expired
 
+-- See claimable in postgres/stored.sql. It needs no write lock, and ignores ?1 and ?2. A due time that
+-- another program has written as text counts as due.
+-- name: claimable
+SELECT EXISTS (SELECT ?1, ?2 FROM inbox_stored AS o WHERE {selective o.consumer = ?3} AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now})
+    OR EXISTS (SELECT 1 FROM inbox_stored AS o WHERE {selective o.consumer = ?3} AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= '')
+    OR (SELECT count(*) >= 32 OR total(free) > 0 FROM (
+        SELECT CASE o.state WHEN 'accepted' THEN o.due_at <= {now} OR o.due_at >= '' ELSE o.lease_until < {now} END AS free FROM inbox_stored AS o
+        WHERE {selective o.consumer = ?3} AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT 32));
+
 -- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
 -- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
 -- lease token is still current are affected, and their sequence numbers are returned.

@@ -23,7 +23,24 @@ func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 		r.pooled.Release()
 		return nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
-	return r.pooled.began(tx), nil
+	c := r.pooled.began(tx)
+	if r.pooled.setup != "" {
+		if _, err := c.Exec(ctx, r.pooled.setup); err != nil {
+			_ = c.Rollback(ctx) // releases the connection
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// DeferSetup makes a statement run directly after BEGIN, in the batch of BeginQuery. It reports false
+// if pgx has no such batch, or if a statement is already deferred.
+func (r reserved) DeferSetup(statement string) bool {
+	if !beginsInBatch || r.pooled.setup != "" {
+		return false
+	}
+	r.pooled.setup = statement
+	return true
 }
 
 // Beginning a transaction in a batch requires pgx 5.12. These interfaces detect the feature at run
@@ -44,6 +61,9 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	}
 	batch := &pgx.Batch{}
 	any(batch).(batchBeginner).BeginTx(r.pooled.opts)
+	if r.pooled.setup != "" {
+		batch.Queue(r.pooled.setup)
+	}
 	batch.Queue(query, args...)
 	defer r.pooled.watch.SetKind(r.pooled.watch.SetKind(halfopen.Listed))
 	results := r.pooled.SendBatch(r.pooled.batch.To(ctx), batch)
@@ -56,6 +76,12 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 		return nil, nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
 	c := r.pooled.began(results.(begun).Tx())
+	if r.pooled.setup != "" {
+		if _, err := results.Exec(); err != nil {
+			_ = results.Close()
+			return c, nil, err
+		}
+	}
 	first, err := results.Query()
 	if err != nil {
 		_ = results.Close()

@@ -22,8 +22,9 @@ type watchedConn struct {
 	watch       *halfopen.Watch
 	batch, last ctxlink.Link
 
-	opts pgx.TxOptions // set by Reserve
-	tx   own           // set by began
+	opts  pgx.TxOptions // set by Reserve
+	setup string        // set by DeferSetup
+	tx    own           // set by began
 }
 
 func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {

@@ -5,7 +5,9 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -36,6 +38,15 @@ func (r *Runner) look(ctx context.Context, name string, args []any) (uow.Rows, e
 		return nil, errors.ErrUnsupported
 	}
 	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) { return r.work.Look(ctx, query, args...) })
+}
+
+// Autocommit is like [Runner.LookEach] for a write, which runs at the server's default isolation level.
+// After an error, the write may have committed.
+func (r *Runner) Autocommit(ctx context.Context, name string, args []any, fn func(Scan) error) error {
+	if r.err == nil && !backend.Of(r.work).CanAutocommit(ctx) {
+		return errors.ErrUnsupported
+	}
+	return r.LookEach(txmark.Separate(ctx), name, args, fn)
 }
 
 // A Rule selects the errors after which a read without a transaction is repeated in a transaction.

@@ -19,6 +19,10 @@ const IndexedSuffix = "_indexed"
 // recheck is how long the presence of the indexes, and the finding that tables are large, are cached.
 const recheck = 10 * time.Second
 
+// recheckSmall is how long the finding that tables are small is cached. Measuring them costs four
+// times as much as changing the settings, and tables with a short retention stay small.
+const recheckSmall = 100 * time.Millisecond
+
 // planner keeps the cost of statements independent of the database's statistics.
 //
 // A database that believes a table to be small reads all of it, and PostgreSQL keeps that plan while
@@ -32,7 +36,20 @@ type planner struct {
 	indexed bool
 	until   time.Time
 
-	largeUntil sync.Map // statement of WhileSmall to time.Time
+	sizes sync.Map // statement name to tableSize; see [Runner.UseIndexesIfSmall]
+}
+
+type tableSize struct {
+	large bool
+	until time.Time
+}
+
+// size returns the cached finding of a statement such as before_fence.
+func (p *planner) size(name string) (large, known bool) {
+	cached, _ := p.sizes.Load(name)
+	size, _ := cached.(tableSize)
+	known = time.Now().Before(size.until)
+	return known && size.large, known
 }
 
 // HasSettings reports whether the dialect changes planner settings, which requires a transaction.
@@ -44,47 +61,67 @@ func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err erro
 	if !r.HasSettings() {
 		return func() error { return nil }, nil
 	}
-	restore, _, err = r.change(ctx, r.planner.sql["use_indexes"])
-	return restore, err
+	previous, _, err := r.change(ctx, r.planner.sql["use_indexes"])
+	return func() error { return r.Restore(ctx, previous) }, err
 }
 
 // change runs a statement with the results of use_indexes, and reports whether it returned a row.
-func (r *Runner) change(ctx context.Context, statement string) (restore func() error, found bool, err error) {
-	var before, now string
-	err = r.plannerRow(ctx, statement, nil, &before, &now)
-	return func() error {
-		if before == now {
-			return nil
-		}
-		return r.plannerRow(ctx, r.planner.sql["restore_settings"], []any{before}, new(string))
-	}, now != "", err
+// previous is empty if no setting has changed.
+func (r *Runner) change(ctx context.Context, statement string) (previous string, found bool, err error) {
+	var now string
+	if err = r.plannerRow(ctx, statement, nil, &previous, &now); previous == now {
+		previous = ""
+	}
+	return previous, now != "", err
 }
 
-// WhileSmall calls fn in the transaction of ctx, with table scans disabled if the named statement,
-// such as before_fence, finds a small table. On large tables it saves both round trips. The dialect may
-// lack the statement.
-func (r *Runner) WhileSmall(ctx context.Context, name string, fn func() error) error {
-	statement := r.sql[name]
-	if !r.HasSettings() || statement == "" {
-		return fn()
+// Restore restores the settings that [Runner.UseIndexesIfSmall] has returned.
+func (r *Runner) Restore(ctx context.Context, previous string) error {
+	if previous == "" {
+		return nil
+	}
+	return r.plannerRow(ctx, r.planner.sql["restore_settings"], []any{previous}, new(string))
+}
+
+// UseIndexesIfSmall disables table scans in the transaction of ctx if the named statement, such as
+// before_fence, finds a small table. On large tables it saves the round trip. It returns the previous
+// settings, or "" if it has changed none. The dialect may lack the statement.
+func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous string, err error) {
+	if !r.HasSettings() || !r.Has(name) {
+		return "", nil
 	}
 	if _, err := r.work.Conn(ctx); err != nil {
-		return err
+		return "", err
 	}
-	if until, large := r.planner.largeUntil.Load(statement); large && time.Now().Before(until.(time.Time)) {
-		return fn()
+	switch large, known := r.planner.size(name); {
+	case large:
+		return "", nil
+	case known:
+		previous, _, err = r.change(ctx, r.planner.sql["use_indexes"])
+		return previous, err
 	}
-	restore, small, err := r.change(ctx, statement)
+	previous, small, err := r.change(ctx, r.sql[name])
 	if err != nil {
-		return err
+		return "", err
 	}
-	if !small {
-		r.planner.largeUntil.Store(statement, time.Now().Add(recheck))
+	valid := recheck
+	if small {
+		valid = recheckSmall
 	}
-	if err := fn(); err != nil {
+	r.planner.sizes.Store(name, tableSize{large: !small, until: time.Now().Add(valid)})
+	return previous, nil
+}
+
+// WhileSmall calls fn between [Runner.UseIndexesIfSmall] and [Runner.Restore].
+func (r *Runner) WhileSmall(ctx context.Context, name string, fn func() error) error {
+	previous, err := r.UseIndexesIfSmall(ctx, name)
+	if err == nil {
+		err = fn()
+	}
+	if err != nil {
 		return err // a failed statement has aborted the transaction
 	}
-	return restore()
+	return r.Restore(ctx, previous)
 }
 
 // WithoutScans returns fn with table scans disabled. Use it in a transaction that ends after fn.

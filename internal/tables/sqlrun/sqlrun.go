@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -113,6 +114,15 @@ func (r *Runner) Each(ctx context.Context, name string, args []any, fn func(Scan
 // Run is like [Runner.Each], but discards the rows.
 func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 	return r.Each(ctx, name, args, func(Scan) error { return nil })
+}
+
+// Setup is like [Runner.Run] for the first statement of a transaction of the library. If the driver
+// allows it, the statement is sent with the next one, which then returns its error.
+func (r *Runner) Setup(ctx context.Context, name string) error {
+	if r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix) && backend.Of(r.work).DeferSetup(ctx, r.sql[name]) {
+		return nil
+	}
+	return r.Run(ctx, name)
 }
 
 // Row runs a statement in the transaction of ctx, and scans its first row, if any, into dest.

@@ -18,6 +18,9 @@ type Options struct {
 	// The following fields apply to Claim. A row that a claim excludes still blocks the later rows
 	// with its ordering key.
 
+	// Speculative is true if no commit or notification has announced rows, so the claim is likely to
+	// find none.
+	Speculative bool
 	// FormerFilter is the filter of the forwarder's previous claim. It is nil unless a pause or resume
 	// has changed the filter since.
 	FormerFilter *TopicFilter

@@ -19,8 +19,17 @@ func TestScan(t *testing.T) {
 	rewind := func(due int64) step { return func(s *scenario) { s.set.Rewind(due) } }
 	byDueTime := func(complete bool) step { return func(s *scenario) { s.scan().SeenByDueTime(nil, complete, s.now) } }
 	sparse := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Sparse) } }
+	shortcuts := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Shortcuts) } }
+	allKeys := func(s *scenario) { s.scan().ScannedAllKeys(nil, 0, s.now) }
 	row := Row{Due: 50 * second}
 	rules{
+		"shortcuts require a row and a scan of all keys": {full, claims(row), shortcuts(false), allKeys, claims(), shortcuts(true)},
+		"one claim per second takes no shortcut": {
+			full, claims(Row{Key: "k"}), after(time.Second / 2), allKeys, shortcuts(true), after(time.Second / 2), shortcuts(false), shortcuts(true),
+		},
+		"a periodic claim ends a suspension of the shortcuts": {
+			full, claims(row), allKeys, func(s *scenario) { s.scan().SuspendShortcuts() }, shortcuts(false), after(time.Second), full, allKeys, shortcuts(true),
+		},
 		"claims are full until one finds a row":                    {full, claims(), full},
 		"a claim resumes a second before the newest due time":      {full, claims(row, Row{Due: 40 * second}), resumes(49 * second)},
 		"rows with an ordering key do not advance the scan":        {full, claims(row, Row{Key: "k", Due: 60 * second}), resumes(49 * second)},

@@ -1,6 +1,7 @@
 package cursor
 
 import (
+	"cmp"
 	"sync"
 	"time"
 )
@@ -14,10 +15,11 @@ type Scan struct {
 	cursor string    // the next claim resumes after this ordering key
 	mark   int64     // due time of the newest row seen, in microseconds
 	full   time.Time // time of the last full claim
-	found  int       // number of rows in the last claim, used to preallocate the next result
+	found  int       // number of rows in the last nonempty claim
 	keys   keyMark
 	keyed  bool // claim_keyless has found a row with an ordering key
 
+	noShortcuts bool      // see [Scan.SuspendShortcuts]
 	sparseUntil time.Time // see sparseFor
 }
 
@@ -30,20 +32,36 @@ type Position struct {
 	Expected int    // expected number of rows
 	Keyed    bool   // claim_keyless has found a row with an ordering key
 	Sparse   bool   // find ordering keys by due time first
+	// Shortcuts allows the statements for a queue without a backlog. They skip expired leases without
+	// an ordering key, so a periodic full claim does not use them.
+	// They also require a recent scan that has covered all ordering keys.
+	Shortcuts bool
 }
 
 // Next returns the position of a claim that is about to begin.
 func (s *Scan) Next(now time.Time) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	periodic := now.Sub(s.full) >= FullEvery
 	p := Position{
-		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || now.Sub(s.full) >= FullEvery,
+		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || periodic,
 		KeysFrom: s.keys.next(now), Expected: s.found, Keyed: s.keyed, Sparse: now.Before(s.sparseUntil),
 	}
+	p.Shortcuts = !periodic && !s.noShortcuts && s.found > 0 && now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
 	if p.Full {
-		p.From, s.full = beforeAnyDue, now
+		p.From = beforeAnyDue
+	}
+	if periodic {
+		s.full, s.noShortcuts = now, false
 	}
 	return p
+}
+
+// SuspendShortcuts turns off [Position.Shortcuts] until the next periodic full claim.
+func (s *Scan) SuspendShortcuts() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.noShortcuts = true
 }
 
 // Seen records the result of a scan of the ordering keys. stopped is the last key scanned, or "" if
@@ -108,7 +126,7 @@ func (s *Scan) Rewind(due int64) {
 }
 
 func (s *Scan) advance(rows []Row) {
-	s.found = len(rows)
+	s.found = cmp.Or(len(rows), s.found)
 	s.keys.seen(rows)
 	for _, c := range rows {
 		if c.Key == "" {

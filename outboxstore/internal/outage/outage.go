@@ -18,7 +18,7 @@ type Config struct {
 	MinRetry, MaxRetry time.Duration // the limits of a row's backoff
 	MaxBackoff         time.Duration // the maximum backoff during an outage: ForwarderConfig.MaxPause
 	Poll               time.Duration
-	WriteLinger        time.Duration // how long the forwarder buffers its releases
+	WriteLinger        time.Duration // the time within which the forwarder usually writes a release
 }
 
 // Row describes a claimed row.

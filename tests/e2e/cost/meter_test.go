@@ -89,6 +89,9 @@ func (m *meter) record(statement string, c cost) {
 		m.abort()
 	}
 	if u := (use{statement, m.operation}); u.operation != "" {
+		if statement == "fence.sql fence_one_restoring" { // it replaces fence_one in small tables, so the two are compared
+			m.costs[u], u.statement = cost{}, "fence.sql fence_one"
+		}
 		m.costs[u] = cost{max(m.costs[u].rows, c.rows), max(m.costs[u].buffers, c.buffers)}
 	}
 }

@@ -13,7 +13,7 @@ import (
 const page = 5
 
 // operations run while no filled message is due. They leave no due message behind.
-var operations = slices.Concat(inboxOperations, bulkOperations, outboxOperations, readOperations, gaugeOperations, purgeOperations, otherOperations, summaryChecks, summaryOperations)
+var operations = slices.Concat(inboxOperations, bulkOperations, outboxOperations, shortcutOperations, readOperations, gaugeOperations, purgeOperations, otherOperations, summaryChecks, summaryOperations)
 
 // inHandlers holds the operations that run statements without the library's planner settings. Only
 // those statements can get custom plans.
@@ -21,13 +21,13 @@ var inHandlers = slices.DeleteFunc(slices.Clone(operations), func(o operation) b
 	return !slices.Contains([]string{
 		"inbox: deduplicate", "inbox: renamed consumer", "inbox: lease", "inbox: count failures", "inbox: accept and handle",
 		"inbox: retry and replay a broker's message", "inbox: wait behind a retry", "inbox: check an ordering key", "inbox: check several messages",
-		"inbox: summarize the stored messages",
+		"inbox: summarize the stored messages", "shortcuts: claim", "shortcuts: complete",
 		"inbox: reschedule, cancel, find and erase", "outbox: append and forward", "outbox: reschedule, cancel, find and erase",
 	}, o.name)
 })
 
 // besideBacklog holds the operations that run beside due messages.
-var besideBacklog = slices.Concat(named("backlog, ", readOperations), named("backlog, ", gaugeOperations), named("backlog, ", summaryChecks), []operation{
+var besideBacklog = slices.Concat(named("backlog, ", readOperations), named("backlog, ", gaugeOperations), named("backlog, ", summaryChecks), named("backlog, ", shortcutOperations), []operation{
 	{"backlog, inbox: claim", func(ctx context.Context, f *fixture) { claimPage(ctx, f.queues) }},
 	{"backlog, inbox: claim for an idle consumer", func(ctx context.Context, f *fixture) {
 		equal(0, len(must(f.queues.Scope(idle.consumer).Claim(ctx, claimRequest))))

@@ -22,3 +22,5 @@ func TestC3_DueMessageIsClaimedBesideScheduledKeys(t *testing.T) {
 func TestClaimIsFilteredByTopic(t *testing.T) {
 	claimtest.Topic(t, claimtest.Inbox(ways[0].open(t, long), "billing"))
 }
+
+func TestC3_C7_ClaimsWithoutABacklog(t *testing.T) { claimtest.Trickle(t, ways[0].open(t, long)) }

@@ -201,7 +201,7 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 
 // Another process has finished the rows with keys, so this queue has never found a key.
 func TestC8_KeylessClaimsSkipKeyedRowsThatASnapshotRetains(t *testing.T) {
-	onKeyedQueues(t, []string{"inbox"}, func(t *testing.T, q *keyedQueue) {
+	onKeyedQueues(t, []string{"outbox", "inbox"}, func(t *testing.T, q *keyedQueue) {
 		report, err := q.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead, ReadOnly: true})
 		require.NoError(t, err)
 		defer func() { _ = report.Rollback() }()
@@ -219,9 +219,9 @@ func TestC8_KeylessClaimsSkipKeyedRowsThatASnapshotRetains(t *testing.T) {
 			least = min(least, q.buffers)
 		}
 		require.Less(t, least, limit, "buffers of a claim")
-		statements, err := dialect.Postgres.Load("stored.sql")
+		statements, err := dialect.Postgres.Load(map[string]string{"inbox_stored": "stored.sql", "outbox_messages": "outbox.sql"}[q.table])
 		require.NoError(t, err)
-		require.Contains(t, q.queries, statements["claim_keyless"])
+		require.True(t, slices.Contains(q.queries, statements["claim_keyless"]) || slices.Contains(q.queries, statements["claim_keyless_one"]))
 		require.NotContains(t, q.queries, statements["claim_marked"])
 	})
 }

@@ -22,6 +22,8 @@ func TestC3_ClaimDoesNotReadTheBacklog(t *testing.T) {
 	statements := []struct{ file, before, name, args string }{
 		{"outbox.sql", "before_claim", "claim_marked", claim + ", " + noMark},
 		{"outbox.sql", "before_claim", "claim_marked", claim + ", 1"},
+		{"outbox.sql", "before_claim", "claim_keyless", claim + ", " + noMark},
+		{"outbox.sql", "before_claim", "claim_marked_one", "'o', 'r', 60000000, 0, " + noMark},
 		{"outbox.sql", "before_claim", "claimable_keys_marked", everyTopic + ", '', 1000, " + noMark},
 		{"stored.sql", "before_claim", "claim_marked", claim + ", 'billing', '', " + noMark},
 		{"stored.sql", "before_claim", "claim_marked", claim + ", 'billing', '', 1"},

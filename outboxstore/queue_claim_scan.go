@@ -1,0 +1,254 @@
+package outboxstore
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// claim is one call of [Store.Claim] without a topic filter. It may run several statements.
+//
+// It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
+// cheaply. If most keys are not due, it finds them by due time instead.
+type claim struct {
+	queue *sqlQueue
+	room  ClaimRequest // the limits that remain
+	topic string       // see [storage.Options]
+	scan  *cursor.Scan
+	pos   cursor.Position
+	rows  []Claimed
+
+	byDueTime bool // the database can find ordering keys by due time
+	prepared  bool // the current transaction has the planner settings
+}
+
+func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
+
+// hasShortcuts reports whether the claim may use the statements for a queue without a backlog, which
+// cannot filter by topic.
+func (c *claim) hasShortcuts() bool { return c.pos.Shortcuts && c.topic == "" }
+
+// findsNothing reports whether a read without a transaction shows that no row can be claimed. It skips
+// that read if the previous claim may have left rows behind.
+func (c *claim) findsNothing(ctx context.Context) bool {
+	q := c.queue
+	if !q.sql.claimable || !c.hasShortcuts() || c.pos.Expected >= c.room.PerKey {
+		return false
+	}
+	claimable := true
+	_, err := q.db.LookRow(ctx, "claimable", q.table.scoped(c.pos.From, c.pos.KeysFrom), &claimable)
+	return err == nil && !claimable // after an error, the claim runs and reports its own
+}
+
+func (c *claim) run(ctx context.Context) error {
+	if !c.pos.Keyed && c.queue.sql.keyless.name != sqlrun.Skip {
+		if complete, err := c.claimKeyless(ctx); err != nil || complete {
+			return err
+		}
+	}
+	if c.pos.Sparse {
+		if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
+			return err
+		}
+	}
+	tryDue := !c.pos.Sparse
+	for range cursor.MaxSegments {
+		stopped, err := c.claimNextKeys(ctx)
+		if err != nil || c.filled() {
+			return err
+		}
+		if stopped != "" && c.byDueTime && tryDue {
+			if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
+				return err
+			}
+			tryDue = false
+		}
+		switch found := len(c.rows) > 0; {
+		case found && c.pos.AfterKey != "" && stopped == "": // fill up from the first key
+			c.pos.AfterKey = ""
+			_, err = c.claimNextKeys(ctx)
+			return err
+		case found, c.pos.AfterKey == stopped: // or scanned all keys without finding any
+			return nil
+		}
+		c.pos.AfterKey = stopped // continue with the next keys, or wrap around to the first key
+	}
+	return nil
+}
+
+// claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys.
+// If an unfinished row has a key, it leases nothing and reports false. The scan then stops using
+// that statement.
+func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
+	found, err := c.lease(ctx, c.queue.sql.keyless, c.pos)
+	if err != nil {
+		return false, err
+	}
+	rows, keyed := cursorRows(found.rows), found.stopped != ""
+	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
+		c.scan.ScannedAllKeys(rows, 0, time.Now())
+	}
+	c.scan.SeenKeyless(rows, keyed)
+	return !keyed, nil
+}
+
+// claimNextKeys leases rows without an ordering key, and those of the keys after the cursor. It
+// returns the key at which the scan stopped, or "" if the scan reached the last key.
+func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
+	found, err := c.lease(ctx, c.queue.sql.nextKeys, c.pos)
+	if err != nil {
+		return "", err
+	}
+	stopped = found.stopped
+	if c.queue.db.Work().Dialect().Name == dialect.SQLite.Name && !c.filled() {
+		stopped = "" // on SQLite, such a claim has scanned every key
+	}
+	rows := cursorRows(found.rows)
+	if c.pos.KeysFrom == cursor.NoKeyMark && c.pos.AfterKey == "" && stopped == "" {
+		c.scan.ScannedAllKeys(rows, found.oldest.Int64, time.Now())
+	}
+	c.scan.Seen(rows, stopped)
+	return stopped, nil
+}
+
+// claimDueKeys leases rows without an ordering key, and those of the keys that have a due row. It
+// reports whether it has seen all such keys.
+func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
+	pos := c.pos
+	pos.KeysFrom = cursor.NoKeyMark
+	found, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
+	more := found.stopped
+	if c.queue.db.Dropped(err) {
+		more = "+"
+	} else if err != nil {
+		return false, err
+	}
+	c.scan.SeenByDueTime(cursorRows(found.rows), more == "", time.Now())
+	return more == "", nil
+}
+
+// claimResult is the result of one claim statement.
+type claimResult struct {
+	rows    []Claimed
+	stopped string        // the first column
+	oldest  sql.NullInt64 // the last column
+}
+
+// lease runs a claim statement in a transaction of its own, and adds its rows to c. If the previous
+// claim found a single row, lease first tries the statement's cheaper variant for that case.
+func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
+	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
+		c.prepared = false
+		tryOne := c.hasShortcuts() && pos.Expected == 1 && statement.one != sqlrun.Skip
+		if tryOne {
+			if found, err = c.leaseOne(ctx, statement); err != nil || found.stopped == "" {
+				return err
+			}
+		}
+		if found, err = c.leaseMany(ctx, statement, pos); tryOne && len(found.rows) == 1 {
+			c.scan.SuspendShortcuts() // blocked or scheduled rows stopped the variant, and they remain
+		}
+		return err
+	}, uow.At(sql.LevelReadCommitted))
+	if err != nil {
+		return claimResult{}, err
+	}
+	c.room.Limit -= len(found.rows)
+	if c.room.MaxBytes -= totalBytes(found.rows); c.room.MaxBytes <= 0 && pos.Full {
+		c.scan.RepeatFull()
+	}
+	if c.rows == nil {
+		c.rows = found.rows
+	} else {
+		c.rows = append(c.rows, found.rows...)
+	}
+	return found, nil
+}
+
+func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
+	q, receipt := c.queue, rand.Text()
+	if err := c.prepare(ctx); err != nil {
+		return found, err
+	}
+	if q.sql.dueKeys.name != sqlrun.Skip {
+		if c.byDueTime, err = q.db.Indexed(ctx); err != nil {
+			return found, err
+		}
+	}
+	if statement == q.sql.dueKeys && !c.byDueTime { // the indexes were dropped
+		return claimResult{stopped: "+"}, nil
+	}
+	return c.query(ctx, statement, c.args(pos, receipt), receipt)
+}
+
+// leaseOne runs the statement's variant for a single row. If that is not enough, it leases nothing
+// and sets stopped.
+func (c *claim) leaseOne(ctx context.Context, statement claimStatement) (claimResult, error) {
+	q, receipt := c.queue, rand.Text()
+	if q.sql.beforeOne {
+		if _, err := q.db.UseIndexesIfSmall(ctx, "before_claim_one"); err != nil {
+			return claimResult{}, err
+		}
+	} else if err := c.prepare(ctx); err != nil {
+		return claimResult{}, err
+	}
+	args := q.table.scoped(c.room.Owner, receipt, c.room.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
+	return c.query(ctx, claimStatement{name: statement.one}, args, receipt)
+}
+
+func (c *claim) prepare(ctx context.Context) error {
+	if c.prepared {
+		return nil
+	}
+	c.prepared = true
+	return c.queue.prepareClaim(ctx)
+}
+
+// query runs a claim statement and reads its result.
+func (c *claim) query(ctx context.Context, statement claimStatement, args []any, receipt string) (found claimResult, err error) {
+	var row claimedRow
+	dest := row.dest()
+	if statement.expired {
+		dest = append(dest, &row.expired)
+	}
+	if c.queue.sql.marked {
+		dest = append(dest, &found.oldest)
+	}
+	err = c.queue.db.Each(ctx, statement.name, args, func(scan sqlrun.Scan) error {
+		if err := scan(dest...); err != nil {
+			return err
+		}
+		found.stopped = max(found.stopped, value(row.stopped))
+		if row.seq != nil {
+			if found.rows == nil {
+				found.rows = make([]Claimed, 0, min(max(1, c.pos.Expected), c.room.Limit))
+			}
+			found.rows = append(found.rows, row.claimed(receipt))
+		}
+		return nil
+	})
+	return found, err
+}
+
+// args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
+func (c *claim) args(pos cursor.Position, receipt string) []any {
+	q, request := c.queue, c.room
+	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full}
+	if !q.sql.bounded {
+		return q.table.scoped(args...)
+	}
+	args = append(args, request.MaxBytes)
+	if !q.table.isOutbox() {
+		args = append(args, *q.table.scope, c.topic)
+	}
+	if q.sql.marked {
+		args = append(args, pos.KeysFrom)
+	}
+	return args
+}

@@ -1,0 +1,61 @@
+package cost_test
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// shortcutOperations run the statements for a queue without a backlog directly, because a store selects
+// them by the clock and by its driver adapter.
+var shortcutOperations = []operation{
+	{"shortcuts: claim", func(ctx context.Context, f *fixture) {
+		out, stored := sqlrun.New(f.work, "outbox.sql"), sqlrun.New(f.work, "stored.sql")
+		const anyTime, noMark = -1 << 56, math.MinInt64
+		rolledBack(ctx, f, func(ctx context.Context) {
+			check(out.Run(ctx, "claimable", anyTime, noMark))
+			check(stored.Run(ctx, "claimable", anyTime, noMark, subject.consumer))
+			check(stored.Run(ctx, "claimable", anyTime, noMark, idle.consumer))
+			if f.name != postgres.name {
+				return
+			}
+			a, e := f.accepted(), f.envelope()
+			a.Consumer, e.OrderingKey = idle.consumer, f.id()
+			must(f.in.Accept(ctx, a))
+			mark := must(f.out.Append(ctx, e))[0].Seq
+			must(stored.UseIndexesIfSmall(ctx, "before_claim_one"))
+			check(stored.Run(ctx, "claim_keyless_one", "test", "token", 1, anyTime, noMark, subject.consumer))
+			check(stored.Run(ctx, "claim_keyless_one", "test", "token", 1, anyTime, noMark, idle.consumer))
+			check(out.Run(ctx, "before_claim"))
+			check(out.Run(ctx, "claim_marked_one", "test", "token", 1, anyTime, noMark))
+			check(out.Run(ctx, "claim_marked_one", "test", "token", 1, anyTime, mark))
+		})
+	}},
+	{"shortcuts: complete", completeWith("complete_large", "remove_large")},
+	// These may scan a table of up to 10 pages, so inHandlers omits them.
+	{"shortcuts: complete in a small table", completeWith("complete_small", "remove_small")},
+}
+
+func completeWith(statements ...string) func(context.Context, *fixture) {
+	return func(ctx context.Context, f *fixture) {
+		if f.name != postgres.name {
+			return
+		}
+		out := sqlrun.New(f.work, "outbox.sql")
+		for _, statement := range statements {
+			rolledBack(ctx, f, func(ctx context.Context) {
+				must(must(f.work.StoreConn(ctx)).Exec(ctx, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at, state, receipt, lease_owner, lease_until)
+					VALUES (-1, 'leased', 'leased', '', '{}', now(), 'leased', 'token', 'test', now())`))
+				check(out.Run(ctx, statement, `[{"seq": -1, "receipt": "token"}]`))
+			})
+		}
+	}
+}
+
+// rolledBack is like [fixture.transaction], but leaves the tables unchanged.
+func rolledBack(ctx context.Context, f *fixture, fn func(ctx context.Context)) {
+	undo := errors.New("undo")
+	equal(true, errors.Is(f.work.Do(ctx, func(ctx context.Context) error { fn(ctx); return undo }), undo))
+}

@@ -1,0 +1,84 @@
+package outbox_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+)
+
+var claimAll = outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour}
+
+// leaseNew appends an envelope and claims it.
+func leaseNew(t *testing.T, store *outboxstore.Store, e outboxstore.Envelope) outboxstore.Lease {
+	_, err := store.AppendOwn(t.Context(), e)
+	require.NoError(t, err)
+	claimed, err := store.Claim(t.Context(), claimAll)
+	require.NoError(t, err)
+	require.Len(t, claimed, 1)
+	return claimed[0].Lease
+}
+
+func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
+	t.Parallel()
+	for _, keep := range []bool{true, false} {
+		db, _ := fixture.OpenPostgresDSN(t)
+		db.SetMaxOpenConns(1) // plans and counters belong to a connection
+		db.MustExec(`ALTER TABLE outbox_messages SET (autovacuum_enabled = false)`)
+		store, n := fixture.NewOutbox(db), 0
+		forward := func() {
+			for range 10 { // the sixth execution caches a plan
+				n++
+				changed, err := store.Complete(t.Context(), []outboxstore.Lease{leaseNew(t, store, fixture.Entry("key", n))}, keep)
+				require.NoError(t, err)
+				require.Equal(t, 1, changed)
+			}
+		}
+		const rows = 20_000
+		for range 2 {
+			db.MustExec(`TRUNCATE outbox_messages`)
+			db.MustExec(`VACUUM outbox_messages`)
+			forward()
+			db.MustExec(`INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at)
+				SELECT 'later', i, '', '{}', now() + interval '1 hour' FROM generate_series(1, $1::int) AS i`, rows)
+			forward()
+		}
+		var scanned int
+		require.NoError(t, db.Get(&scanned, `SELECT pg_stat_get_tuples_returned(oid) + pg_stat_get_xact_tuples_returned(oid)
+			FROM pg_class WHERE oid = 'outbox_messages'::regclass`))
+		require.Less(t, scanned, rows, "rows that table scans have read")
+	}
+}
+
+// The application's transaction has read a row that was changed since. It fails if a serializable
+// transaction has also read the part of the queue into which it inserts.
+func TestC3_ClaimsCauseNoSerializationFailure(t *testing.T) {
+	t.Parallel()
+	_, dsn := fixture.OpenPostgresDSN(t)
+	db := fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "options", "-c default_transaction_isolation=serializable"))
+	db.MustExec(`CREATE TABLE stock AS SELECT 0 AS n`)
+	outbox := fixture.NewOutbox(db)
+	queue := outboxstore.NewQueue(outbox.UnitOfWork(), outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: "c"})
+	for _, store := range []*outboxstore.Store{outbox, queue} {
+		lease := leaseNew(t, store, fixture.Entry("", 1))
+		tx := db.MustBegin()
+		t.Cleanup(func() { _ = tx.Rollback() })
+		tx.MustExec(`SELECT n FROM stock`)
+		db.MustExec(`UPDATE stock SET n = n + 1`)
+
+		_, err := store.Claim(storage.WithOptions(t.Context(), storage.Options{Speculative: true}), claimAll)
+		require.NoError(t, err)
+		if store == outbox {
+			_, err = store.Complete(t.Context(), []outboxstore.Lease{lease}, true)
+			require.NoError(t, err)
+		}
+
+		_, err = store.AppendTx(t.Context(), tx, fixture.Entry("", 2))
+		require.NoError(t, err)
+		require.NoError(t, tx.Commit())
+	}
+}
