@@ -2,7 +2,10 @@ package outboxstore
 
 import (
 	"context"
-	"sync/atomic"
+	"crypto/rand"
+	"errors"
+	"sync"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -16,14 +19,43 @@ const maxAutocommit = 8
 //
 // Such a statement runs without planner settings, so PostgreSQL may cache a table scan while the table is
 // small. Small and large tables therefore have separate statements, which change nothing at another size.
-// A store uses the first until the table has grown, and the second until it has shrunk. The second may
-// then have a cached scan too, so the store uses transactions from there on.
-type completion struct{ stage atomic.Int32 }
+// Whenever a statement misses a row, the store changes to the other.
+//
+// After a miss, the statement for large tables may have been planned for a small table. It therefore has a
+// random label, which is never used again. Each label costs a prepared statement, so the wait for the next
+// label doubles. The store uses transactions meanwhile.
+type completion struct {
+	mu        sync.Mutex
+	label     string // empty while the statement for small tables is in use
+	backoff   time.Duration
+	notBefore time.Time // when the label may be used
+}
 
-// statement returns the current statement or [sqlrun.Skip], and a function that moves on to the next.
-func (c *completion) statement(of completeStatement) (name string, retire func()) {
-	stage := c.stage.Load()
-	return [...]string{of.small, of.large, sqlrun.Skip}[stage], func() { c.stage.CompareAndSwap(stage, stage+1) }
+// next returns the statement to use, or [sqlrun.Skip].
+func (c *completion) next(of completeStatement, now time.Time) (name, label string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.label == "":
+		return of.small, ""
+	case now.Before(c.notBefore):
+		return sqlrun.Skip, ""
+	}
+	return of.large, c.label
+}
+
+// missed records that the statement with the given label has not completed all of its rows.
+func (c *completion) missed(label string, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case label != c.label: // a concurrent call has changed the statement
+	case label == "":
+		c.label = rand.Text()
+	default:
+		c.label, c.notBefore = "", now.Add(c.backoff)
+		c.backoff = max(time.Second, 2*c.backoff)
+	}
 }
 
 func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []Lease, keep bool) (int, error) {
@@ -38,22 +70,27 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 		}
 		return q.write(ctx, c, list, []any{sqlrun.JSON(list)})
 	}
-	name, retire := q.completion.statement(statement)
+	name, label := q.completion.next(statement, time.Now())
 	if name == sqlrun.Skip || len(list) > maxAutocommit {
 		return q.settle(ctx, opts, c.op, list, inTransaction)
 	}
 	return q.settle(ctx, opts, c.op, list, func(ctx context.Context) (changed []int64, err error) {
-		if err := q.db.Autocommit(ctx, name, []any{sqlrun.JSON(list)}, appendSeq(&changed)); err != nil {
-			return inTransaction(ctx) // it handles retries and failovers
-		}
-		if len(changed) == len(list) {
+		failure := q.db.Autocommit(ctx, name, label, []any{sqlrun.JSON(list)}, appendSeq(&changed))
+		switch {
+		case failure == nil && len(changed) == len(list):
 			return changed, nil
+		case errors.Is(failure, errors.ErrUnsupported):
+			return inTransaction(ctx)
 		}
-		rest, err := inTransaction(ctx)
-		if len(changed) == 0 && len(rest) > 0 { // the leases were current, so the statement has refused
-			retire()
+		q.completion.missed(label, time.Now())
+		rest, err := inTransaction(ctx) // it also handles retries and failovers
+		switch {
+		case err != nil, len(rest) == len(list):
+			return rest, err
+		case failure != nil: // the first statement may have committed, so no lease is known to be lost
+			return nil, failure
 		}
-		return append(changed, rest...), err
+		return append(changed, rest...), nil
 	})
 }
 

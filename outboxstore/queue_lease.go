@@ -53,6 +53,7 @@ type wireLease struct {
 // The following rules apply to Complete, [Store.Release], [Store.Renew] and [Store.Reject]:
 //
 //   - They update only the rows whose lease token still matches.
+//   - They use one transaction, except that Complete may use two. It can be repeated after an error.
 //   - They return a [*LeaseLostError] that lists any other rows.
 //   - They ignore the cancellation of ctx, and time out after 10 seconds.
 func (s *Store) Complete(ctx context.Context, leases []Lease, keep bool) (int, error) {

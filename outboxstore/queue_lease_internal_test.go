@@ -26,3 +26,19 @@ func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
 	require.True(t, store.ordering.cursors.OfFilter(orders).Next(now).Full, "the released topic")
 	require.False(t, store.ordering.cursors.OfFilter(mail).Next(now).Full, "an unrelated topic")
 }
+
+func TestCompletionNeedsFewLabels(t *testing.T) {
+	var c completion
+	start, labels := time.Now(), map[string]bool{}
+	for now := start; now.Before(start.AddDate(0, 1, 0)); now = now.Add(time.Minute) {
+		name, label := c.next(completeStatement{small: "small", large: "large"}, now)
+		if name == "large" {
+			require.NotContains(t, labels, label, "a label that has missed")
+			labels[label] = true
+		}
+		if name != sqlrun.Skip {
+			c.missed(label, now)
+		}
+	}
+	require.Len(t, labels, 23)
+}

@@ -40,7 +40,7 @@ func (a internalAPI) StandardPool() *sql.DB {
 // CanAutocommit reports whether a write may use [UnitOfWork.Look]. That requires a built-in adapter,
 // because a custom Looker expects only reads. It also excludes a write that may need the overflow connection.
 func (a internalAPI) CanAutocommit(ctx context.Context) bool {
-	if a.work.overflow == nil {
+	if a.work.overflow == nil { // a custom adapter, or SQLite
 		return false
 	}
 	_, poolIsFull := a.work.gate.LeaseWait(ctx)

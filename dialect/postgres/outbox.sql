@@ -578,20 +578,20 @@ DELETE FROM outbox_messages AS o USING {few_leases {large}};
 UPDATE outbox_messages AS o
 SET state = 'forwarded', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
 
--- A size in bytes at which any plan is cheap. A partitioned table has the size 0.
+-- Whether the table is so small that any plan is cheap. A partitioned table has the size 0.
 -- part: small
-BETWEEN 1 AND 10 * 8192
+pg_relation_size('outbox_messages') BETWEEN 1 AND 10 * 8192
 
--- A size at which a scan costs more than twice as much as fetching a row by its ctid, with any statistics.
+-- Whether a scan costs more than twice as much as fetching a row by its ctid, with any statistics.
 -- part: large
-* current_setting('seq_page_cost')::float8 > 2 * current_setting('block_size')::int * current_setting('random_page_cost')::float8
+pg_relation_size('outbox_messages') * current_setting('seq_page_cost')::float8 > 2 * current_setting('block_size')::int * current_setting('random_page_cost')::float8
 
--- Selects the rows in $1, if the table's size meets the condition {1}. num_nulls makes the planner expect
+-- Selects the rows in $1, if the condition {1} holds. num_nulls makes the planner expect
 -- one row. At a stricter default isolation level, the statement could cause serialization failures.
 -- part: few_leases
 json_to_recordset($1::text::json) AS l(seq bigint, receipt text), LATERAL (
     SELECT h.ctid AS place FROM outbox_messages AS h, {by_index} WHERE h.seq BETWEEN l.seq AND l.seq ORDER BY h.seq LIMIT 1) AS found
-WHERE (SELECT pg_relation_size('outbox_messages') {1} AND current_setting('transaction_isolation') = 'read committed')
+WHERE (SELECT {1} AND current_setting('transaction_isolation') = 'read committed')
   AND num_nulls(l.seq) = 0 AND o.ctid = found.place AND (o.seq = l.seq AND o.receipt = l.receipt AND o.state = 'leased') IS TRUE
 RETURNING o.seq
 

@@ -41,12 +41,20 @@ func (r *Runner) look(ctx context.Context, name string, args []any) (uow.Rows, e
 }
 
 // Autocommit is like [Runner.LookEach] for a write, which runs at the server's default isolation level.
-// After an error, the write may have committed.
-func (r *Runner) Autocommit(ctx context.Context, name string, args []any, fn func(Scan) error) error {
-	if r.err == nil && !backend.Of(r.work).CanAutocommit(ctx) {
+// After an error, the write may have committed. Calls with different labels share no cached plan.
+func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any, fn func(Scan) error) error {
+	if !r.Has(name) || !backend.Of(r.work).CanAutocommit(ctx) {
 		return errors.ErrUnsupported
 	}
-	return r.LookEach(txmark.Separate(ctx), name, args, fn)
+	query := r.sql[name]
+	if label != "" {
+		query += "\n/* " + label + " */"
+	}
+	rows, err := r.work.Look(txmark.Separate(ctx), query, args...)
+	if err != nil {
+		return err
+	}
+	return sqlrows.Each(rows, fn)
 }
 
 // A Rule selects the errors after which a read without a transaction is repeated in a transaction.

@@ -111,3 +111,18 @@ func TestH6_ClaimTakesTwoRoundTripsWithPgx(t *testing.T) {
 		require.EqualValues(t, 2, slices.Min(counts), driver.Name)
 	}
 }
+
+// A query that the server cannot describe makes pgx send BEGIN and the planner settings separately.
+func TestH6_FailedClaimReleasesItsConnection(t *testing.T) {
+	db, dsn := fixture.OpenPostgresDSN(t)
+	pool := fixture.PgxNative.Open(t, dsn, 1)
+	outbox, request := outboxstore.New(pool.Work), outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour}
+	_, err := outbox.Claim(t.Context(), request)
+	require.NoError(t, err)
+	db.MustExec(`DROP TABLE outbox_messages`)
+	for range 2 { // the first failure discards the prepared statement
+		_, err = outbox.Claim(t.Context(), request)
+		require.ErrorContains(t, err, "42P01")
+		require.Zero(t, pool.InUse())
+	}
+}

@@ -6,9 +6,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 var claimAll = outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour}
@@ -29,8 +32,9 @@ func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
 		db, _ := fixture.OpenPostgresDSN(t)
 		db.SetMaxOpenConns(1) // plans and counters belong to a connection
 		db.MustExec(`ALTER TABLE outbox_messages SET (autovacuum_enabled = false)`)
-		store, n := fixture.NewOutbox(db), 0
-		forward := func() {
+		work := uow.New(uow.SQLX(db), dialect.Postgres)
+		store, other, n := outboxstore.New(work), outboxstore.New(work), 0
+		forward := func(store *outboxstore.Store) {
 			for range 10 { // the sixth execution caches a plan
 				n++
 				changed, err := store.Complete(t.Context(), []outboxstore.Lease{leaseNew(t, store, fixture.Entry("key", n))}, keep)
@@ -42,12 +46,15 @@ func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
 		for range 2 {
 			db.MustExec(`TRUNCATE outbox_messages`)
 			db.MustExec(`VACUUM outbox_messages`)
-			forward()
+			forward(store)
 			db.MustExec(`INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at)
 				SELECT 'later', i, '', '{}', now() + interval '1 hour' FROM generate_series(1, $1::int) AS i`, rows)
-			forward()
+			forward(store)
+			forward(other) // shares the connection, but has not seen the small table
 		}
-		var scanned int
+		var scanned, labels int
+		require.NoError(t, db.Get(&labels, `SELECT count(*) FROM pg_prepared_statements WHERE statement LIKE '%*/'`))
+		require.Equal(t, 3, labels, "statements for a large table")
 		require.NoError(t, db.Get(&scanned, `SELECT pg_stat_get_tuples_returned(oid) + pg_stat_get_xact_tuples_returned(oid)
 			FROM pg_class WHERE oid = 'outbox_messages'::regclass`))
 		require.Less(t, scanned, rows, "rows that table scans have read")
@@ -81,4 +88,29 @@ func TestC3_ClaimsCauseNoSerializationFailure(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, tx.Commit())
 	}
+}
+
+func TestC4_FailedCompletionIsRepeatedInATransaction(t *testing.T) {
+	t.Parallel()
+	db, _ := fixture.OpenPostgresDSN(t)
+	db.MustExec(`ALTER TABLE outbox_messages ADD CHECK (state <> 'forwarded' OR current_setting('enable_seqscan') = 'off')`)
+	store := fixture.NewOutbox(db)
+	n, err := store.Complete(t.Context(), []outboxstore.Lease{leaseNew(t, store, fixture.Entry("", 1))}, true)
+	require.NoError(t, err)
+	require.Equal(t, 1, n)
+	fixture.RequireForwarded(t, store)
+}
+
+func TestC4_CompletionPassesAFullPool(t *testing.T) {
+	t.Parallel()
+	db, _ := fixture.OpenPostgresDSN(t)
+	db.SetMaxOpenConns(1)
+	store := fixture.NewOutbox(db)
+	lease := leaseNew(t, store, fixture.Entry("", 1))
+	conn, err := db.Conn(t.Context())
+	require.NoError(t, err)
+	defer func() { _ = conn.Close() }()
+	n, err := store.Complete(connpool.ForLease(t.Context(), time.Second), []outboxstore.Lease{lease}, true)
+	require.NoError(t, err)
+	require.Equal(t, 1, n)
 }
