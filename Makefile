@@ -160,7 +160,7 @@ faults: ## Inject random faults into producers, consumers and servers: SEED=n MI
 
 # BENCH="-run '^F' -rounds 3 -json bench.json -chart bench.svg" selects cases and saves the results.
 .PHONY: bench
-bench: ## Benchmark the library against Watermill, River and hand-written code; takes about 35 minutes
+bench: ## Benchmark the library against Watermill, River and hand-written code; takes about 40 minutes
 	go run ./tests/bench $(BENCH)
 
 # The check runs in the workspace, so that it shares its builds with go vet, the linter and make test.
