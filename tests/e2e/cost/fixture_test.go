@@ -37,6 +37,8 @@ type fixture struct {
 	filled     map[string]int               // the number of messages, by ID prefix
 	ids        int
 	statements []string // the labels of the dialect
+
+	completionLabel string // see completeWith
 }
 
 func newFixture(t *testing.T, d database) *fixture {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
@@ -38,6 +39,8 @@ var shortcutOperations = []operation{
 	{"shortcuts: complete in a small table", completeWith("complete_small", "remove_small")},
 }
 
+// completeWith runs the statements. Like a store, it changes the label of a statement for large tables
+// after a miss; TestC3_CompletionKeepsNoTableScan tests that rule.
 func completeWith(statements ...string) func(context.Context, *fixture) {
 	return func(ctx context.Context, f *fixture) {
 		if f.name != postgres.name {
@@ -46,9 +49,16 @@ func completeWith(statements ...string) func(context.Context, *fixture) {
 		out := sqlrun.New(f.work, "outbox.sql")
 		for _, statement := range statements {
 			rolledBack(ctx, f, func(ctx context.Context) {
-				must(must(f.work.StoreConn(ctx)).Exec(ctx, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at, state, receipt, lease_owner, lease_until)
+				conn := must(f.work.StoreConn(ctx))
+				must(conn.Exec(ctx, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at, state, receipt, lease_owner, lease_until)
 					VALUES (-1, 'leased', 'leased', '', '{}', now(), 'leased', 'token', 'test', now())`))
-				check(out.Run(ctx, statement, `[{"seq": -1, "receipt": "token"}]`))
+				query, large := out.Text(statement), strings.HasSuffix(statement, "_large")
+				if large {
+					query += "\n/* " + f.completionLabel + " */"
+				}
+				if must(conn.Exec(ctx, query, `[{"seq": -1, "receipt": "token"}]`)) == 0 && large {
+					f.completionLabel = f.id()
+				}
 			})
 		}
 	}
