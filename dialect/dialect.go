@@ -49,6 +49,7 @@ type Dialect struct {
 	//   - bulk.sql: replaying or giving up a page of inbox messages with a few statements
 	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
 	//   - poll.sql: the poll that inbox subscriptions share
+	//   - throttle.sql: the claims of package router/throttle
 	//   - backlog.sql: counting the stored messages of all consumers in one statement
 	//   - console.sql: the queries of package console
 	//   - console_marks.sql: the console's lookup of canceled and erased messages

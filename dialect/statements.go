@@ -54,6 +54,11 @@ var known = map[string]contents{
 			"purge_numbers", // deletes used sequence numbers from the table that generates them (MySQL)
 		},
 	},
+	"throttle.sql": {
+		mayLack:  true,
+		required: "installed lock leases tenants newest oldest heads lease rates save save_rates purge_rates",
+		optional: []string{"convert_times"}, // converts due times that another program wrote as text (SQLite)
+	},
 	"batch.sql": {
 		required: "begin_batch find_batch",
 		optional: []string{

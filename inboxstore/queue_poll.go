@@ -30,9 +30,9 @@ type watched struct {
 }
 
 // watch adds notifications and the shared poll to the named queue. A queue in memory needs neither.
-func (s *Subscriber) watch(name string, queue pausable, routerPauses *pauses.Cache) outboxstore.Source {
+func (s *Subscriber) watch(name string, cfg *SubscriberConfig, queue pausable, routerPauses *pauses.Cache) outboxstore.Source {
 	if owner, ok := s.store.queue.(*sqlQueue); ok {
-		return watched{queue, owner, name, &s.cfg, pollerKey{s.cfg.Poll, routerPauses}}
+		return watched{queue, owner, name, cfg, pollerKey{cfg.Poll, routerPauses}}
 	}
 	return queue
 }

@@ -36,7 +36,7 @@ func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
 func (q sqlRetryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
 	ctx, opts := storage.TakeOptions(ctx)
 	err = storage.RetryEscaped(func(text textFunc) (err error) {
-		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.Options{Topic: text(q.topic), Expired: opts.Expired}), request)
+		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.Options{Topic: text(q.topic), Expired: opts.Expired, Gate: opts.Gate}), request)
 		return err
 	})
 	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:

@@ -38,6 +38,7 @@ import (
 // Log messages about claims and lease renewals begin with "Inbox".
 type Subscriber struct {
 	inherited
+	subscriberHandle
 	store *components
 	cfg   SubscriberConfig
 
@@ -47,6 +48,35 @@ type Subscriber struct {
 }
 
 type inherited = internal.Inherited
+
+type subscriberHandle = backend.Handle[subscriberAPI]
+
+// subscriberAPI is the result of [backend.Of] for a subscriber.
+type subscriberAPI struct{ subscriber *Subscriber }
+
+// InDatabase reports whether the subscriber's store is a [Store], as SubscribeGated requires.
+func (a subscriberAPI) InDatabase() bool {
+	_, ok := a.subscriber.store.queue.(*sqlQueue)
+	return ok
+}
+
+// SubscribeGated delivers all stored messages of a consumer with the settings in cfg. Each of its queues
+// claims through a gate, once started is closed.
+func (a subscriberAPI) SubscribeGated(ctx context.Context, consumer string, cfg SubscriberConfig, started <-chan struct{}, gate func(queue string) storage.Gate) (<-chan *message.Message, error) {
+	cfg.Consumer = "" // a gate has no topic filter
+	cfg.setDefaults()
+	return a.subscriber.subscribe(ctx, consumer, cfg, func(queue string, forwarder *outboxstore.Forwarder) func(context.Context) error {
+		backend.Of(forwarder).SetGate(gate(queue))
+		return func(ctx context.Context) error {
+			select {
+			case <-started:
+				return forwarder.Run(ctx)
+			case <-ctx.Done():
+				return nil
+			}
+		}
+	})
+}
 
 // closing is a context that Close cancels.
 type closing struct {
@@ -66,6 +96,7 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	}
 	ctx, end := context.WithCancel(context.Background())
 	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closing{ctx, end}}
+	s.subscriberHandle = backend.New(subscriberAPI{s})
 	s.inherited = internal.Inherit(s.TransportProperties(""))
 	return s, nil
 }
@@ -83,8 +114,15 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s == nil || s.closing == nil {
 		return nil, errors.New("inboxstore: the subscriber is nil; check the error of inboxstore.NewSubscriber")
 	}
-	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: s.cfg.Consumer, Handler: topic})
-	if topic = storedTopic(topic); s.cfg.Consumer == "" {
+	return s.subscribe(ctx, topic, s.cfg, func(_ string, forwarder *outboxstore.Forwarder) func(context.Context) error { return forwarder.Run })
+}
+
+// queueLoop returns the function that runs the forwarder of a queue.
+type queueLoop func(queue string, forwarder *outboxstore.Forwarder) func(context.Context) error
+
+func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg SubscriberConfig, loop queueLoop) (<-chan *message.Message, error) {
+	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: cfg.Consumer, Handler: topic})
+	if topic = storedTopic(topic); cfg.Consumer == "" {
 		topic = ""
 	}
 	if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
@@ -98,30 +136,30 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	plan, interrupt, routerPauses := internal.InboxPlanIn(ctx), internal.InterruptIn(ctx), internal.PausesIn(ctx)
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
-	workerSlots := make(chan struct{}, s.cfg.Workers)
+	workerSlots := make(chan struct{}, cfg.Workers)
 	queues := map[string]outboxstore.Source{consumer: s.store.queue.openQueue(consumer)}
 	var retries *listener
 	if queue := s.store.retries.openRetries(consumer, topic); queue != nil {
 		queues[rowformat.RetryQueue(consumer)] = queue
-		retries = &listener{consumer: consumer, topic: topic, queue: queue, logger: s.cfg.Logger}
+		retries = &listener{consumer: consumer, topic: topic, queue: queue, logger: cfg.Logger}
 		context.AfterFunc(ctx, s.store.listeners.add(retries))
 	}
 	var running sync.WaitGroup
 	paused := pausesOf(s.store, routerPauses)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: s.cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
-		d.expiries = d.source.backOffExpired(name, s.cfg)
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
+		d.expiries = d.source.backOffExpired(name, cfg)
 		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
-		cfg := s.cfg.forwarder()
+		settings := cfg.forwarder()
 		if name != consumer {
-			cfg = s.cfg.retryForwarder()
+			settings = cfg.retryForwarder()
 		}
-		forwarder, err := outboxstore.NewConsumer(s.watch(name, pausable{d.source, s.store, consumer, paused}, routerPauses), consumer, d.deliver, cfg)
+		forwarder, err := outboxstore.NewConsumer(s.watch(name, &cfg, pausable{d.source, s.store, consumer, paused}, routerPauses), consumer, d.deliver, settings)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
 			cancel()
 			return nil, err
 		}
-		run := forwarder.Run
+		run := loop(name, forwarder)
 		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
 			run = driver.Adopt(ctx, name, func(ctx context.Context) (int, error) {
 				if q, ok := queue.(retryQueue); ok {
@@ -132,7 +170,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 		}
 		running.Go(func() {
 			if err := run(ctx); err != nil {
-				logSubscriptionOutcomesUnsaved.Log(s.cfg.Logger, err, watermill.LogFields{"consumer": consumer})
+				logSubscriptionOutcomesUnsaved.Log(cfg.Logger, err, watermill.LogFields{"consumer": consumer})
 			}
 			d.open.Wait()
 		})

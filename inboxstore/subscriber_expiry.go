@@ -98,9 +98,35 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 	if len(started) == 0 {
 		return rows, err
 	}
+	rows = q.withoutCrashed(ctx, rows, started)
+	if opts.Gate != nil {
+		rows = q.releaseExpired(ctx, rows, started)
+	}
+	return rows, err
+}
+
+// releaseExpired ends the leases that a gate has taken over, so that those rows wait for its limits again.
+// It returns the other rows.
+func (q *expiryBackoff) releaseExpired(ctx context.Context, rows []outboxstore.Claimed, started map[int64]bool) (others []outboxstore.Claimed) {
+	var releases []outboxstore.Release
+	for _, row := range rows {
+		if _, expired := started[row.Lease.Seq]; expired {
+			releases = append(releases, outboxstore.Release{Lease: row.Lease})
+		} else {
+			others = append(others, row)
+		}
+	}
+	_, _ = q.Release(ctx, releases) // after an error, these leases expire
+	q.source.store.listeners.wake(rowformat.Consumer(q.name))
+	return others
+}
+
+// withoutCrashed makes the rows that may have been running during a crash back off. It returns the rows
+// that are still leased.
+func (q *expiryBackoff) withoutCrashed(ctx context.Context, rows []outboxstore.Claimed, started map[int64]bool) []outboxstore.Claimed {
 	ready, crashed, blocked := q.divide(rows, started)
 	if len(crashed) == 0 {
-		return rows, err
+		return rows
 	}
 	consumer := rowformat.Consumer(q.name)
 	if backoffErr := q.backOff(ctx, crashed); backoffErr != nil {
@@ -108,14 +134,14 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 			logExpiryNotRecorded.Log(q.cfg.Logger, backoffErr, watermill.LogFields{"consumer": consumer})
 		}
 		// The backoff may have committed. The delivery is safe nevertheless, because it checks its lease.
-		return rows, err
+		return rows
 	}
 	logLeasesExpired.Log(q.cfg.Logger, watermill.LogFields{"consumer": consumer, "messages": len(crashed), "seq": crashed[0].Lease.Seq})
 	if len(blocked) > 0 {
 		_, _ = q.Release(ctx, blocked) // after an error, these leases expire
 	}
 	q.source.store.listeners.wake(consumer) // the caller would take the short result for an empty queue
-	return ready, err
+	return ready
 }
 
 // divide separates the rows that may have been running during a crash, and the later rows of their

@@ -61,6 +61,7 @@ type Forwarder struct {
 	breakers *outage.Breakers
 	paused   *pausedTopics
 	errors   *errorLog // nil for an inbox queue
+	gate storage.Gate // nil unless the consumer is throttled
 
 	refill          refill
 	sqlOutbox       bool // each write of results costs a commit

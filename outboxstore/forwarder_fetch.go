@@ -62,6 +62,10 @@ func (r *run) fetch(ctx context.Context) {
 		if busy := r.enqueue(ctx, items); len(items) > 0 {
 			r.standby.Claimed(busy)
 		}
+		if r.f.gate != nil {
+			r.awaitGate(ctx)
+			continue
+		}
 		if full {
 			continue
 		}
@@ -74,6 +78,7 @@ func (r *run) fetch(ctx context.Context) {
 
 // refill holds the thresholds that keep the workers supplied with rows.
 type refill struct {
+	maxHeld int // the forwarder leases at most this many rows
 	minClaim int // a claim waits until it can lease this many rows
 	minWrite int // this many published rows are written without waiting for more
 }
@@ -83,9 +88,9 @@ type refill struct {
 // messages run short. Its handlers usually store the results, so most writes need no statement.
 func refillOf(of subject, batch int) refill {
 	if of.consumer == "" {
-		return refill{minClaim: batch, minWrite: (batch + 1) / 2}
+		return refill{maxHeld: 2 * batch, minClaim: batch, minWrite: (batch + 1) / 2}
 	}
-	return refill{minClaim: (batch + 1) / 2, minWrite: (batch + 7) / 8}
+	return refill{maxHeld: 2 * batch, minClaim: (batch + 1) / 2, minWrite: (batch + 7) / 8}
 }
 
 // nextClaim returns the row limits for the next claim. A limit of 0 means that the caller must not claim
@@ -97,7 +102,7 @@ func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
 	if wait := r.broker.ClaimDelay(time.Now()); wait > 0 {
 		return 0, 0, wait
 	}
-	room := min(cfg.Batch, 2*cfg.Batch-len(r.held))
+	room := min(cfg.Batch, r.f.refill.maxHeld-len(r.held))
 	switch {
 	case r.broker.Trips() > 0 && r.queued > 0: // a probe of the broker is in progress
 		return 0, 0, cfg.Poll

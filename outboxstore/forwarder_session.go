@@ -58,7 +58,7 @@ type session struct {
 	changed   wake       // signaled when there are outcomes to write
 	room      wake       // signaled when outcomes were written, so fewer rows are held
 	claimNow  wake       // signaled to claim early, such as after a notification or when the broker recovers
-	unblocked wake       // signaled when the outcome of a row with an ordering key was written
+	unblocked wake       // signaled when the outcome of a row with an ordering key or a gate was written
 
 	partitionLogged time.Time // when an unavailable partition was last logged
 }

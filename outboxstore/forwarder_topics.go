@@ -181,7 +181,7 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 	if err != nil {
 		return nil, nil, err
 	}
-	opts := storage.Options{Filter: state.filter, Speculative: speculative}
+	opts := storage.Options{Filter: state.filter, Speculative: speculative, Gate: f.gate}
 	if f.subject.consumer == "" && p.cache.Load() == nil {
 		opts.Unpaused = p.adopt
 	}

@@ -172,7 +172,7 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 		// A released row may already have been claimed again under a new lease token.
 		if it := s.held[l.Seq]; it != nil && it.claimed.Lease == l {
 			delete(s.held, l.Seq)
-			if it.claimed.Envelope.OrderingKey != "" {
+			if it.claimed.Envelope.OrderingKey != "" || s.f.gate != nil {
 				unblocked = true
 			}
 			if it.unclaimed { // its topic may have been resumed before the release was written

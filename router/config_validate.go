@@ -106,6 +106,7 @@ func (p *plan) validate(router Config) []error {
 	v.Isolation("Isolation", cfg.Isolation, router.UnitOfWork)
 	validateAcceptWarnings(&v, "SubscriberConfig.AcceptWarnings", cfg.AcceptWarnings)
 	p.validateMode(&v)
+	p.validateThrottled(&v)
 	p.validateRetry(&v, router)
 	return v.Errors
 }

@@ -327,6 +327,9 @@ func (r *Router) claim(h *handler) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for other := range r.handlers {
+		if err := p.checkThrottledName(&other.plan); err != nil {
+			return err
+		}
 		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)

@@ -164,6 +164,8 @@ func (s handlerSpec) inspect() transport.Traits {
 	if s.recordSource != "" {
 		traits.OrderRecords()
 	}
+	// A wrapper may hide the subscriber, and a second subscription to the inbox would ignore the limits.
+	traits.Inbox = traits.Inbox || s.throttled != ""
 	return traits
 }
 

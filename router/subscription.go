@@ -34,6 +34,7 @@ type subscription struct {
 	rescued  atomic.Pointer[chan struct{}]
 	stores   bool          // the inbox can store and deliver the broker's messages
 	prepared chan struct{} // closed once stores is set
+	started chan struct{} // closed once the handler may receive all messages; see pump
 
 	label  string       // names the handler in health errors
 	broker *brokerCheck // nil if the subscriber cannot be checked
@@ -114,9 +115,8 @@ func (s *subscription) dropFunction() {
 // subscription ends. Until awaitStart returns, it passes only messages that are near the broker's
 // delivery limit, which are stored in the inbox instead of being handled.
 func (s *subscription) pump(ctx context.Context) {
-	starting := make(chan struct{})
-	s.router.drains.Go(func() { defer close(starting); s.awaitStart(); s.awaitStrictStartup() })
-	started, stored := starting, (<-chan *message.Message)(nil)
+	s.router.drains.Go(func() { defer close(s.started); s.awaitStart(); s.awaitStrictStartup() })
+	started, stored := s.started, (<-chan *message.Message)(nil)
 	for ctx.Err() == nil && !s.router.isClosing() {
 		select {
 		case <-ctx.Done():

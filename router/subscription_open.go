@@ -97,7 +97,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 			ending: make(chan struct{}), finished: make(chan struct{}), stopped: make(chan struct{}), drained: make(chan struct{}),
 		},
 		subscriber: g.inner, addValues: g.addValues, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
-		prepared: make(chan struct{}), partitionKeys: map[int32]string{},
+		prepared: make(chan struct{}), started: make(chan struct{}), partitionKeys: map[int32]string{},
 	}
 	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{Interrupt: s.interrupt, OnInbox: s.serve, CannotRequeue: s.cannotRequeue, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnHasOrderingKey: s.hasOrderingKey, OnRecordOrder: s.offerRecordOrder, MeterProvider: g.router.cfg.MeterProvider, OnDefaultInFlight: s.noteDefaultInFlight, OnPolicy: s.offerPolicy, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {
@@ -106,6 +106,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		s.decode.Store(&d)
 		return true
 	}})
+	ctx = throttled.With(ctx, s.registerThrottled)
 	s.ctx, s.cancel = context.WithCancel(context.WithValue(s.withTestHook(ctx), subscribeKey{}, s.request))
 	return s
 }

@@ -25,6 +25,7 @@ type clock struct {
 	rows     map[rowID]entry
 	changes  int      // increases when a sync finds rows that were added, changed or finished
 	backoffs sync.Map // the delays of the retries since the last sync, by retryID
+	refills sync.Map // when a rate allows the next start, by throttled queue
 }
 
 type retryID struct{ consumer, messageID string }
@@ -58,11 +59,16 @@ func (c *clock) after(d time.Duration) int64 {
 	return c.now + d.Microseconds()
 }
 
-// next returns the next time at which a row becomes due, or end if that is earlier.
+// next returns the next time at which a row becomes due or a rate refills, or end if that is earlier.
 func (c *clock) next(end int64) int64 {
 	for _, e := range c.rows {
 		if e.due > c.now {
 			end = min(end, e.due)
+		}
+	}
+	for _, at := range c.refills.Range {
+		if at.(int64) > c.now {
+			end = min(end, at.(int64))
 		}
 	}
 	return end

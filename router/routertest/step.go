@@ -156,3 +156,9 @@ func handlerStacks() string {
 	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
 	return strings.Join(slices.DeleteFunc(stacks, func(s string) bool { return !strings.Contains(s, "watermill-inbox/middleware.") }), "\n\n")
 }
+
+// Now implements testhook.Step.
+func (s *step) Now() time.Time { return time.UnixMicro(s.clock.began + s.clock.now) }
+
+// Refills implements testhook.Step.
+func (s *step) Refills(queue string, d time.Duration) { s.clock.refills.Store(queue, s.clock.after(d)) }

@@ -32,6 +32,10 @@ type Step interface {
 	// Batched reports that the message is queued for a batch handler. The returned channel is
 	// closed when no more messages will join the batch.
 	Batched() <-chan struct{}
+	// Now returns the time on the test's clock.
+	Now() time.Time
+	// Refills reports that a throttled queue can start another message after d.
+	Refills(queue string, d time.Duration)
 }
 
 // Handler describes the handler of a subscription. It is in the context of Subscribe, and its

@@ -56,3 +56,8 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 	}
 	return err
 }
+
+// ThrottleTables returns the tables of package router/throttle.
+func ThrottleTables() []Table {
+	return []Table{{"inbox_stored_throttles", "consumer"}, {"inbox_stored_rates", "tenant_id"}}
+}

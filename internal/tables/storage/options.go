@@ -36,6 +36,8 @@ type Options struct {
 	// Expired, if set, is called for each row of a SQL inbox queue whose expired lease the claim has taken over.
 	// started is true if the start of that delivery was recorded.
 	Expired func(seq int64, started bool)
+	// Gate, if set, leases the rows of a SQL inbox queue.
+	Gate Gate
 
 	// The following fields apply to Complete, Release, Renew and Reject.
 

@@ -1,0 +1,52 @@
+package outboxstore
+
+import "crypto/rand"
+
+// This file connects a [storage.Gate] to a forwarder and to its queue.
+
+// SetGate passes all claims to gate. The forwarder then leases a row only for a free worker, because a
+// leased row counts as running. Call it before the forwarder runs.
+func (a forwarderAPI) SetGate(gate storage.Gate) {
+	a.forwarder.gate = gate
+	a.forwarder.refill = refill{maxHeld: a.forwarder.cfg.Workers, minClaim: 1, minWrite: 1}
+}
+
+// awaitGate waits until the gate's next claim.
+func (r *run) awaitGate(ctx context.Context) {
+	pace := r.f.gate.Pace()
+	var finished wake
+	if pace.OnFinish {
+		finished = r.unblocked
+	}
+	if timeutil.Sleep(ctx, time.Until(pace.Earliest), finished) {
+		wait := r.pollAfter(quickPolls)
+		if !pace.Latest.IsZero() {
+			wait = time.Until(pace.Latest)
+		}
+		r.awaitRows(ctx, wait)
+	}
+}
+
+func claimAtGate(ctx context.Context, request ClaimRequest, opts storage.Options) ([]Claimed, error) {
+	receipt := rand.Text()
+	read := map[int64]Claimed{} // can include the rows of a transaction that was rolled back
+	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
+		Owner: request.Owner, Receipt: receipt, Lease: request.Lease, Workers: request.Limit, Expired: opts.Expired,
+		Read: func(scan func(...any) error) (int64, error) {
+			var row claimedRow
+			if err := scan(row.dest()...); err != nil {
+				return 0, err
+			}
+			read[*row.seq] = row.claimed(receipt)
+			return *row.seq, nil
+		},
+	})
+	if err != nil {
+		return nil, wrap("claim", err)
+	}
+	rows := make([]Claimed, len(seqs))
+	for i, seq := range seqs {
+		rows[i] = read[seq]
+	}
+	return rows, nil
+}

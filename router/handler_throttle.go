@@ -1,0 +1,45 @@
+package router
+
+// registerThrottled implements [throttled.Register].
+func (s *subscription) registerThrottled(consumer string) (throttled.Router, bool) {
+	if s.request.done.Load() {
+		return throttled.Router{}, false
+	}
+	spec, cfg := &s.request.spec, &s.router.cfg
+	spec.throttled = consumer
+	spec.cfg.Consumer = cmp.Or(spec.cfg.Consumer, consumer)
+	spec.cfg.Retry.Tries = cmp.Or(spec.cfg.Retry.Tries, 1)
+	accepted := cfg.Accepted
+	accepted.Logger = spec.cfg.policy(s.router.policy).Attach(accepted.Logger)
+	return throttled.Router{Work: cfg.UnitOfWork, Accepted: accepted, Started: s.started}, true
+}
+
+// validateThrottled rejects the settings that would break a throttled consumer's limits, or have no effect on it.
+func (p *plan) validateThrottled(v *pipeline.Problems) {
+	spec, cfg := p.spec, p.spec.cfg
+	if spec.throttled == "" {
+		return
+	}
+	v.Check(!p.inbox, "a throttled handler requires an inbox; set Config.Inbox, and do not turn EnableInbox off")
+	v.Check(cfg.Consumer != spec.throttled,
+		"SubscriberConfig.Consumer is %q, but throttle.Config.Consumer is %q; remove SubscriberConfig.Consumer", cfg.Consumer, spec.throttled)
+	v.Check(p.retry.Tries > 1,
+		"Retry.Tries is %d, but immediate retries would exceed the throttle's rate; remove Retry.Tries, and use Retry.Pauses", p.retry.Tries)
+	v.Check(cfg.Batch > 1 || spec.batch != nil,
+		"a throttled handler cannot use Batch or be a batch handler, because rerunning a failed batch would exceed the rate; handle single messages")
+	v.Check(spec.inFlight.parallel > 0, "a throttled handler cannot use Parallel; set throttle.Config.Workers instead")
+	v.Check(cfg.Lease != 0, "SubscriberConfig.Lease has no effect on a throttled handler; set Config.Accepted.Lease instead")
+	v.Check(cfg.MessageID != nil || cfg.IdempotencyKey != nil,
+		"MessageID and IdempotencyKey have no effect on a throttled handler; set them on the subscriber of throttle.Intake, or in the accepted envelope")
+	v.Check(cfg.OrderingKey != nil || cfg.Ordered == On,
+		"OrderingKey and Ordered have no effect on a throttled handler; set Envelope.OrderingKey in throttle.Intake or Accept")
+}
+
+// checkThrottledName fails if a throttled consumer has a second handler, which would ignore the limits.
+func (p *plan) checkThrottledName(other *plan) error {
+	if consumer := cmp.Or(p.spec.throttled, other.spec.throttled); consumer != "" && p.name == other.name {
+		return fmt.Errorf("router: the handlers %q and %q both use the throttled consumer %q, which can have only one handler; give the other handler, such as the intake, another consumer name",
+			other.spec.name, p.spec.name, consumer)
+	}
+	return nil
+}

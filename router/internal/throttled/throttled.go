@@ -1,0 +1,29 @@
+// Package throttled lets a subscriber of package throttle find its router, even through wrappers.
+package throttled
+
+// Router describes the router of a subscription.
+type Router struct {
+	Work     *uow.UnitOfWork
+	Accepted inboxstore.SubscriberConfig
+	// Started is closed when the handler can receive messages.
+	Started <-chan struct{}
+}
+
+// Register makes the router treat the subscribing handler as the throttled consumer. ok is false if
+// the router's call of Subscribe has already returned.
+type Register func(consumer string) (r Router, ok bool)
+
+type key struct{}
+
+// With returns the context for the router's call of Subscribe.
+func With(ctx context.Context, register Register) context.Context {
+	return context.WithValue(ctx, key{}, register)
+}
+
+// Join calls the [Register] in ctx. ok is false if there is none.
+func Join(ctx context.Context, consumer string) (r Router, ok bool) {
+	if register, found := ctx.Value(key{}).(Register); found {
+		return register(consumer)
+	}
+	return Router{}, false
+}

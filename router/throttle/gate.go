@@ -1,0 +1,99 @@
+package throttle
+
+// gate implements [storage.Gate] for one queue of a consumer. The retry queue has a gate too, because it can
+// hold a broker's messages from before the consumer was throttled. Both gates use the same limits.
+type gate struct {
+	cfg    Config
+	queue  string
+	db     *sqlrun.Runner
+	bounds bounds
+	logger watermill.LoggerAdapter
+	count  func(ctx context.Context, limit string)
+
+	// No limit depends on the remaining fields, so they may differ between replicas.
+	pace       storage.Pace
+	startedAt  int64                // of the consumer's row, after the previous claim
+	lastTenant string               // the retry queue's turn; the consumer's row has that of the main queue
+	recent     []string             // the tenants that started last, oldest first
+	keyCursors map[string]keyCursor // by tenant
+	logged     map[string]bool      // the tenants whose rule has failed since the last cleanup
+	cleanAt    time.Time
+}
+
+const (
+	cleanEvery = time.Minute
+	maxLogged  = 10 // tenants between two cleanups
+)
+
+// Claim implements [storage.Gate].
+func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, error) {
+	var c *claim
+	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
+		c = &claim{gate: g, request: request, total: usage{rule: g.cfg.Total}, tenants: map[string]*tenant{}, expired: map[int64]bool{}}
+		return c.run(ctx)
+	}, uow.At(sql.LevelReadCommitted))
+	if err != nil {
+		return nil, fmt.Errorf("throttle: %w", err)
+	}
+	for _, seq := range c.leased {
+		if started, expired := c.expired[seq]; expired {
+			request.Expired(seq, started)
+		}
+	}
+	for limit, reached := range c.outcome.reached {
+		if reached {
+			g.count(ctx, limitNames[limit])
+		}
+	}
+	if step := testhook.In[testhook.Step](ctx); step != nil {
+		step.Refills(g.queue, c.outcome.refill)
+	}
+	g.pace, g.startedAt = c.outcome.pace(c.lockedAt, time.Now()), c.row.startedAt
+	return c.leased, nil
+}
+
+// Pace implements [storage.Gate].
+func (g *gate) Pace() storage.Pace { return g.pace }
+
+func (g *gate) isMain() bool { return g.queue == g.cfg.Consumer }
+
+// ruleOf returns the rule of a tenant. ok is false if its messages must wait.
+func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
+	if g.cfg.PerTenant == nil {
+		return Rule{}, true
+	}
+	var err error
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v", p)
+		}
+		if err != nil && !g.logged[tenant] && len(g.logged) < maxLogged {
+			g.logged[tenant] = true
+			logTenantRuleFailed.Log(g.logger, err, watermill.LogFields{"consumer": g.cfg.Consumer, "tenant": tenant})
+		}
+	}()
+	rule = g.cfg.PerTenant(tenant)
+	err = rule.validate()
+	return rule, err == nil
+}
+
+// remember makes a tenant the most recent.
+func (g *gate) remember(tenant string) {
+	g.recent = append(slices.DeleteFunc(g.recent, func(name string) bool { return name == tenant }), tenant)
+	g.recent = g.recent[max(0, len(g.recent)-shortcuts):]
+}
+
+// clean deletes the state of inactive tenants, about once a minute. now is the time of the rates.
+func (g *gate) clean(ctx context.Context, now int64) error {
+	if time.Now().Before(g.cleanAt) {
+		return nil
+	}
+	clear(g.logged)
+	maps.DeleteFunc(g.keyCursors, func(_ string, c keyCursor) bool { return time.Since(c.moved) > keepKeyCursors })
+	const chunk = 500
+	n, err := g.db.Exec(ctx, "purge_rates", g.cfg.Consumer, now, chunk)
+	if err == nil && n < chunk {
+		g.cleanAt = time.Now().Add(cleanEvery)
+	}
+	return err
+}

@@ -1,0 +1,99 @@
+package throttle
+
+// The limits that can make a message wait.
+const (
+	totalRunning = iota
+	totalRate
+	tenantRunning
+	tenantRate
+)
+
+// limitNames are stored in the consumer's row, and label the metric.
+var limitNames = [...]string{totalRunning: "running", totalRate: "rate", tenantRunning: "tenant_running", tenantRate: "tenant_rate"}
+
+const (
+	// claimGap is the time for which a throttled gate collects starts and new messages for one claim.
+	claimGap = 50 * time.Millisecond
+	// missDelay delays the continuation of a search for each of its misses.
+	missDelay = 20 * time.Millisecond
+	// takeover is the time within which a replica uses the starts and slots that another has left unused.
+	takeover = time.Second
+	// maxWait is the longest time between the claims of a throttled gate, so that it notices changed rules.
+	maxWait = 5 * time.Second
+)
+
+// outcome describes why a claim did not start more messages.
+type outcome struct {
+	reached [len(limitNames)]bool
+	// refill is the time until a reached rate allows a start, or 0. gather is the time for which more starts
+	// can accumulate without exceeding the burst, up to claimGap.
+	refill, gather time.Duration
+	// standby is the time for which another replica's workers can use the reached rates alone.
+	standby time.Duration
+	// resume is the delay before the search continues, if it is unfinished.
+	resume     time.Duration
+	unfinished bool
+	onFinish   bool // a finished delivery may allow a start
+}
+
+func outcomeOf(s *search) (o outcome) {
+	waiting, rate := s.partial, 0.0
+	o.unfinished = s.partial
+	for _, t := range s.tenants {
+		waiting = waiting || t.waiting
+		o.onFinish = o.onFinish || t.running > 0 && t.tokens() > 0
+		switch {
+		case !t.waiting:
+		case t.tokens() == 0:
+			o.reach(tenantRate, &t.usage)
+			rate += t.rule.perSecond()
+		case t.slots() == 0:
+			o.reached[tenantRunning] = true
+		default:
+			o.unfinished = true
+		}
+	}
+	switch {
+	case waiting && s.total.tokens() == 0:
+		o, rate = outcome{reached: o.reached}, s.total.rule.perSecond()
+		o.reach(totalRate, &s.total)
+	case waiting && s.total.slots() == 0:
+		o = outcome{reached: o.reached, onFinish: true}
+		o.reached[totalRunning] = true
+	case s.room() > 0:
+		o.resume = claimGap + time.Duration(s.misses)*missDelay
+	}
+	// The replica that started last never stands by. Neither does the retry queue, which would never get a turn.
+	if overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt; overtaken && rate > 0 && s.isMain() {
+		o.standby = time.Duration(min(float64(s.row.spareWorkers)/rate, takeover.Seconds()) * float64(time.Second))
+	}
+	return o
+}
+
+// reach records an exhausted rate.
+func (o *outcome) reach(limit int, u *usage) {
+	refill := u.until(1)
+	gather := max(refill, min(u.until((1+u.rule.burst())/2), claimGap))
+	o.reached[limit], o.refill, o.gather = true, min(cmp.Or(o.refill, refill), refill), min(cmp.Or(o.gather, gather), gather)
+}
+
+// pace returns the timing of the next claim. The times of the rates count from locked.
+func (o *outcome) pace(locked, now time.Time) storage.Pace {
+	if !o.unfinished && !slices.Contains(o.reached[:], true) {
+		return storage.Pace{}
+	}
+	wait := maxWait
+	if o.refill > 0 {
+		wait = min(wait, o.gather+o.standby-now.Sub(locked))
+	}
+	if o.reached[totalRate] { // nothing can start sooner
+		return storage.Pace{Earliest: now.Add(wait), Latest: now.Add(wait)}
+	}
+	if o.reached[totalRunning] || o.reached[tenantRunning] {
+		wait = min(wait, takeover)
+	}
+	if o.unfinished {
+		wait = min(wait, o.resume)
+	}
+	return storage.Pace{Earliest: now.Add(min(wait, claimGap)), Latest: now.Add(wait), OnFinish: o.onFinish}
+}

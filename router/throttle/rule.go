@@ -1,0 +1,86 @@
+package throttle
+
+// A Rule limits messages across all replicas. The zero value is no limit.
+type Rule struct {
+	// Running is the maximum number of messages that run at the same time. Defaults to no limit.
+	Running int
+	// Starts is the rate: the number of messages that start in each period Per. The starts are spread
+	// evenly over that period, and include retries and replays. Defaults to no limit.
+	Starts int
+	// Per is the period of Starts, from 1 millisecond to 366 days. Defaults to 1 second.
+	Per time.Duration
+	// Burst is the number of messages that can start together after an idle time. Any period can have
+	// this many starts more than the rate. With a Burst of 1, every late start lowers the achieved rate.
+	//
+	// Defaults to 1 plus the starts of 100 milliseconds.
+	Burst int
+}
+
+const maxPer = 366 * 24 * time.Hour
+
+func (r Rule) validate() error {
+	switch {
+	case r.Running < 0:
+		return fmt.Errorf("Running is %d; use at least 1, or 0 for no limit", r.Running)
+	case r.Starts < 0:
+		return fmt.Errorf("Starts is %d; use at least 1, or 0 for no limit", r.Starts)
+	case r.Burst < 0:
+		return fmt.Errorf("Burst is %d; use at least 1, or 0 for the default", r.Burst)
+	case r.Per != 0 && (r.Per < time.Millisecond || r.Per > maxPer):
+		return fmt.Errorf("Per is %s; use 1 millisecond to 366 days, such as time.Minute", r.Per)
+	case r.Starts == 0 && (r.Per != 0 || r.Burst != 0):
+		return errors.New("Starts is 0, but Per or Burst is set; set Starts to at least 1, or remove both for no rate")
+	}
+	return nil
+}
+
+func (r Rule) perSecond() float64 { return float64(r.Starts) / cmp.Or(r.Per, time.Second).Seconds() }
+
+func (r Rule) burst() float64 { return cmp.Or(float64(r.Burst), 1+r.perSecond()/10) }
+
+// usage is the part of a rule that the consumer, or a tenant, uses at the time of a claim. Its rate is a
+// token bucket. The bucket counts starts instead of time, so that a changed rule applies at once.
+type usage struct {
+	rule    Rule
+	running int     // leased rows
+	used    float64 // starts that the rate has not refilled
+	started int     // by this claim
+	rewound bool    // the clock has gone back, so the stored time must be replaced
+}
+
+// restore continues from the used starts that were stored some microseconds ago.
+func (u *usage) restore(used float64, elapsed int64) {
+	u.rewound = elapsed < 0
+	u.used = max(0, min(used, u.rule.burst())-float64(max(0, elapsed))/1e6*u.rule.perSecond())
+}
+
+func (u *usage) changed() bool { return u.started > 0 || u.rewound }
+
+// add counts n starts. A negative n undoes them.
+func (u *usage) add(n int) {
+	u.running, u.started = u.running+n, u.started+n
+	if u.rule.Starts > 0 {
+		u.used += float64(n)
+	}
+}
+
+// slots returns how many messages Running allows to start.
+func (u *usage) slots() int { return max(0, cmp.Or(u.rule.Running, math.MaxInt)-u.running) }
+
+// tokens returns how many messages the rate allows to start.
+func (u *usage) tokens() int {
+	if u.rule.Starts == 0 {
+		return math.MaxInt
+	}
+	const roundingError = 1e-9
+	return int(min(u.rule.burst()-u.used+roundingError, math.MaxInt32))
+}
+
+func (u *usage) room() int { return min(u.slots(), u.tokens()) }
+
+// until returns the time until an exhausted rate allows the given number of starts.
+func (u *usage) until(starts float64) time.Duration {
+	const century = 100 * maxPer
+	seconds := (u.used + starts - u.rule.burst()) / u.rule.perSecond()
+	return max(1, time.Duration(math.Round(min(seconds*1e9, float64(century)))))
+}

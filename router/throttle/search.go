@@ -1,0 +1,264 @@
+package throttle
+
+// bounds limits the work of a search. The next claim continues where it has stopped.
+type bounds struct {
+	tenants int // listed by one statement
+	keys    int // of one tenant
+	misses  int // tenants whose rows were read without finding any that can start
+}
+
+var (
+	defaultBounds = bounds{tenants: 128, keys: 64, misses: 16}
+	noBounds      = bounds{tenants: math.MaxInt32, keys: math.MaxInt32, misses: math.MaxInt32}
+)
+
+const (
+	maxStarts      = 64 // per claim
+	spareRows      = 16 // read beyond the wanted rows, because some may be blocked or locked
+	shortcuts      = 8  // tenants of each kind; see [search]
+	keepKeyCursors = 24 * time.Hour
+)
+
+// tenant is a tenant during one claim.
+type tenant struct {
+	usage
+	name    string
+	listed  bool
+	waiting bool    // it has a valid rule, and may have a message that can start
+	read    bool    // rows is set
+	rows    []int64 // the rows that can start, oldest first
+	more    bool    // it may have other such rows
+}
+
+// keyCursor is the ordering key after which the search for a tenant's unblocked keys continues.
+type keyCursor struct {
+	after string
+	moved time.Time
+}
+
+// search finds and leases the messages of a claim. Tenants take turns in the order of their names, one
+// start each. A tenant's oldest message goes first.
+//
+// With thousands of tenants that cannot start, a round takes many claims. The starts that a claim has left
+// therefore go to two kinds of shortcuts: the tenants of the newest messages, and those that started last.
+type search struct {
+	*claim
+	turn *string // the tenant that had the last turn
+
+	next      []*tenant // in the order of their turns
+	shortcuts []*tenant
+	misses    int
+	partial   bool // the search has not seen all tenants
+	picked    []pick
+}
+
+type pick struct {
+	tenant *tenant
+	seq    int64
+}
+
+func (s *search) run(ctx context.Context) error {
+	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStarts); err != nil {
+		return err
+	}
+	if err := s.listTenants(ctx); err != nil {
+		return err
+	}
+	if err := s.readRates(ctx, slices.Concat(s.next, s.shortcuts)); err != nil {
+		return err
+	}
+	for range spareRows { // another transaction may have locked or changed a picked row
+		if err := s.takeTurns(ctx); err != nil {
+			return err
+		}
+		if all, err := s.leasePicked(ctx); err != nil || all {
+			return err
+		}
+	}
+	return nil
+}
+
+// entry is a result row of the statements tenants and newest.
+type entry struct {
+	name  string
+	ready bool
+}
+
+func (s *search) entries(ctx context.Context, statement string, args ...any) ([]entry, error) {
+	return sqlrun.All(ctx, s.db, statement, slices.Concat([]any{s.queue, s.now}, args, []any{s.bounds.tenants}), func(scan sqlrun.Scan) (e entry, err error) {
+		err = scan(&e.name, &e.ready)
+		return e, err
+	})
+}
+
+// listTenants sets next and shortcuts.
+func (s *search) listTenants(ctx context.Context) error {
+	first, err := s.entries(ctx, "tenants", "")
+	if err != nil || len(first) < s.bounds.tenants {
+		s.listAll(first)
+		return err
+	}
+	newest, err := s.entries(ctx, "newest")
+	if err != nil || len(newest) < s.bounds.tenants { // these are all due rows
+		s.listAll(newest)
+		return err
+	}
+	page, err := s.entries(ctx, "tenants", *s.turn)
+	page = append(page, first...)[:s.bounds.tenants]
+	if page[0].name == *s.turn {
+		page = page[1:]
+	}
+	for _, e := range page {
+		s.next = s.add(s.next, e)
+	}
+	for _, e := range newest {
+		if e.ready && len(s.shortcuts) < shortcuts && !slices.Contains(s.recent, e.name) {
+			s.shortcuts = s.add(s.shortcuts, e)
+		}
+	}
+	for _, name := range s.recent {
+		s.shortcuts = s.add(s.shortcuts, entry{name, true})
+	}
+	s.partial = true
+	return err
+}
+
+// listAll sets next from a list that has every tenant with a due row.
+func (s *search) listAll(all []entry) {
+	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.name, b.name) })
+	start := max(0, slices.IndexFunc(all, func(e entry) bool { return e.name > *s.turn }))
+	for _, e := range slices.Concat(all[start:], all[:start]) {
+		if e.ready {
+			s.next = s.add(s.next, e)
+		}
+	}
+}
+
+// add appends a tenant to list, unless the search already has it.
+func (s *search) add(list []*tenant, e entry) []*tenant {
+	t := s.tenant(e.name)
+	if t.listed {
+		return list
+	}
+	if t.listed = true; e.ready {
+		t.rule, t.waiting = s.ruleOf(t.name)
+	}
+	return append(list, t)
+}
+
+// takeTurns picks one row of each tenant, round after round, until the claim has no room.
+func (s *search) takeTurns(ctx context.Context) error {
+	for round, all := 0, slices.Concat(s.next, s.shortcuts); ; round++ {
+		before, skipped := len(s.picked), false
+		for i, t := range all {
+			if s.room() == 0 {
+				return nil
+			}
+			inTurn := i < len(s.next)
+			if inTurn && !t.read && s.misses >= s.bounds.misses && !slices.Contains(s.recent, t.name) {
+				if !skipped && round == 0 && i > 0 {
+					*s.turn = all[i-1].name
+				}
+				skipped, s.partial = true, true
+				continue
+			}
+			picked, err := s.pick(ctx, t)
+			if err != nil {
+				return err
+			}
+			// A partial search moves on to other tenants. A complete search resumes after its last start.
+			if inTurn && !skipped && (s.partial && round == 0 || !s.partial && picked) {
+				*s.turn = t.name
+			}
+		}
+		if len(s.picked) == before {
+			return nil
+		}
+	}
+}
+
+// pick picks a tenant's next row, if its rule allows that.
+func (s *search) pick(ctx context.Context, t *tenant) (picked bool, err error) {
+	if !t.waiting || t.room() == 0 {
+		return false, nil
+	}
+	if !t.read {
+		if err := s.readRows(ctx, t); err != nil {
+			return false, err
+		}
+		if t.read = true; len(t.rows) == 0 {
+			s.misses++
+		}
+	}
+	if picked = len(t.rows) > 0; picked {
+		s.picked, t.rows = append(s.picked, pick{t, t.rows[0]}), t.rows[1:]
+		t.add(1)
+		s.total.add(1)
+	}
+	t.waiting = len(t.rows) > 0 || t.more
+	return picked, nil
+}
+
+func (s *search) readRows(ctx context.Context, t *tenant) error {
+	want, found := min(t.room(), s.room()), 0
+	err := s.db.Each(ctx, "oldest", []any{s.queue, s.now, t.name, want + spareRows}, func(scan sqlrun.Scan) error {
+		var seq int64
+		var ready bool
+		err := scan(&seq, &ready)
+		if found++; ready {
+			t.rows = append(t.rows, seq)
+		}
+		return err
+	})
+	if t.more = found == want+spareRows; err != nil || !t.more || len(t.rows) >= want {
+		return err
+	}
+	return s.readKeys(ctx, t)
+}
+
+// readKeys finds rows behind a tenant's blocked rows. It skips from one ordering key to the next.
+func (s *search) readKeys(ctx context.Context, t *tenant) error {
+	after, next, keyless := s.keyCursors[t.name].after, "", 0
+	err := s.db.Each(ctx, "heads", []any{s.queue, s.now, t.name, s.bounds.keys, after}, func(scan sqlrun.Scan) error {
+		var seq int64
+		var ready bool
+		var key string
+		var position int
+		err := scan(&seq, &ready, &key, &position)
+		if ready && !slices.Contains(t.rows, seq) {
+			t.rows = append(t.rows, seq)
+		}
+		switch position {
+		case 0:
+			keyless++
+		case s.bounds.keys:
+			next = key
+		}
+		return err
+	})
+	if delete(s.keyCursors, t.name); next != "" {
+		s.keyCursors[t.name] = keyCursor{next, time.Now()}
+	}
+	t.more = after != "" || next != "" || keyless == s.bounds.keys
+	return err
+}
+
+// leasePicked leases the picked rows, and reports whether it got all of them.
+func (s *search) leasePicked(ctx context.Context) (all bool, err error) {
+	seqs := make([]int64, len(s.picked))
+	for i, p := range s.picked {
+		seqs[i] = p.seq
+	}
+	leased, err := s.lease(ctx, "accepted", seqs)
+	for _, p := range s.picked {
+		if slices.Contains(leased, p.seq) {
+			s.leased = append(s.leased, p.seq)
+			s.remember(p.tenant.name)
+		} else {
+			p.tenant.add(-1)
+			s.total.add(-1)
+		}
+	}
+	s.picked = nil
+	return len(leased) == len(seqs), err
+}

@@ -1,0 +1,122 @@
+// Package throttle limits a consumer's concurrency and rate across all replicas, in total and per tenant.
+//
+// Messages wait in the durable inbox. [NewSubscriber] delivers accepted messages within the limits, and
+// [Intake] accepts a broker's messages. Create the tables first, with migrate.Throttle or the command
+// "watermill-inbox migrate throttle".
+//
+// A replica that serves the consumer without this package ignores the limits. See docs/throttling.md for
+// the rules and the order of deployment.
+package throttle
+
+const minDefaultWorkers, maxWorkers = 16, 10_000
+
+// Config describes a throttled consumer. Other settings, such as the lease and the logger, come from
+// router.Config.Accepted. Its Workers, Batch and BatchBytes do not apply.
+type Config struct {
+	// Consumer is the consumer whose stored messages are delivered, whatever their topic. It is not
+	// prefixed with router.Config.Service. Required.
+	Consumer string
+	// Total limits the messages of all tenants together. Defaults to no limit.
+	Total Rule
+	// PerTenant returns the rule for a tenant. Messages without a tenant share the tenant "". If the
+	// function panics or its rule is invalid, that tenant's messages wait, and an error is logged.
+	//
+	// It is called often, while the claims of all replicas wait. It must be safe for concurrent use, and
+	// must not block or query the database.
+	//
+	// By default, tenants take turns without limits of their own.
+	PerTenant func(tenant string) Rule
+	// Workers limits the messages that run in one replica, from 1 to 10,000.
+	//
+	// Defaults to twice Total.Running, and to at least 16.
+	Workers int
+}
+
+func (c Config) validate() error {
+	var errs []error
+	if problem := rowformat.ConsumerProblem(c.Consumer); problem != "" {
+		errs = append(errs, errors.New("throttle: Config.Consumer "+problem))
+	}
+	if err := c.Total.validate(); err != nil {
+		errs = append(errs, fmt.Errorf("throttle: Config.Total.%w", err))
+	}
+	if c.Workers < 0 || c.Workers > maxWorkers {
+		errs = append(errs, fmt.Errorf("throttle: Config.Workers is %d; use 1 to %d, or 0 for the default", c.Workers, maxWorkers))
+	}
+	return errors.Join(errs...)
+}
+
+// NewSubscriber returns a subscriber that delivers a consumer's stored messages within its limits. store
+// must be the router's inbox, in a SQL database. NewSubscriber does not connect to that database.
+//
+// The subscriber serves one handler of a router.Router, and ignores the handler's topic. Wrap it in
+// router.Configure for settings such as leased mode. The handler has no immediate retries. The router does
+// not start if the tables are missing, or if a setting would break a limit.
+func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, error) {
+	stored, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{})
+	if err := errors.Join(cfg.validate(), err); err != nil {
+		return nil, err
+	}
+	if !backend.Of(stored).InDatabase() {
+		return nil, errors.New("throttle: a memory store cannot share limits between replicas; pass inboxstore.New(work), on SQLite in tests")
+	}
+	db := sqlrun.New(store.UnitOfWork(), "throttle.sql")
+	if db.Err() != nil || db.Empty() {
+		return nil, errors.Join(fmt.Errorf("throttle: dialect %s has no usable throttle.sql; use a built-in dialect", db.Work().Dialect().Name), db.Err())
+	}
+	cfg.Workers = cmp.Or(cfg.Workers, max(minDefaultWorkers, 2*min(cfg.Total.Running, maxWorkers/2)))
+	return &subscriber{transport.Wrapper{Subscriber: stored}, cfg, db}, nil
+}
+
+type subscriber struct {
+	transport.Wrapper // of an inboxstore.Subscriber
+	cfg Config
+	db  *sqlrun.Runner
+}
+
+// Subscribe implements [message.Subscriber].
+func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
+	router, ok := throttled.Join(ctx, s.cfg.Consumer)
+	switch {
+	case !ok:
+		return nil, errors.New("throttle: the subscriber needs a router from router.New; add it to such a router, and let any wrapper pass on the context of Subscribe")
+	case router.Work != s.db.Work():
+		return nil, errors.New("throttle: the store and the router use different units of work; pass the router's inbox to NewSubscriber")
+	}
+	if err := s.checkTables(ctx); err != nil {
+		return nil, err
+	}
+	settings := router.Accepted
+	settings.Workers, settings.Batch, settings.BatchBytes = s.cfg.Workers, s.cfg.Workers, math.MaxInt64
+	search := defaultBounds
+	if testhook.In[testhook.Driver](ctx) != nil { // routertest runs one message at a time, and does not repeat an empty claim
+		settings.Batch, search = 1, noBounds
+	}
+	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
+	return backend.Of(s.Subscriber.(*inboxstore.Subscriber)).SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, func(queue string) storage.Gate {
+		return &gate{
+			cfg: s.cfg, queue: queue, db: s.db, bounds: search, logger: settings.Logger, count: count,
+			keyCursors: map[string]keyCursor{}, logged: map[string]bool{},
+		}
+	})
+}
+
+const checkTimeout = 10 * time.Second
+
+func (s *subscriber) checkTables(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	var installed bool
+	if _, err := s.db.ReadRow(ctx, "installed", nil, &installed); err != nil {
+		return fmt.Errorf("throttle: check the tables: %w", err)
+	}
+	if !installed {
+		return errors.New("throttle: its tables or indexes are missing; run `watermill-inbox migrate throttle`, or call migrate.Throttle")
+	}
+	for _, table := range optional.ThrottleTables() {
+		if err := table.Check(ctx, s.db.Work()); err != nil {
+			return fmt.Errorf("throttle: cannot use its tables (%w); run `watermill-inbox migrate throttle`, and grant the privileges that `watermill-inbox check` prints", err)
+		}
+	}
+	return nil
+}
