@@ -29,7 +29,7 @@ func Version(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64,
 }
 
 func applied(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64, err error) {
-	table, there, err := locate(ctx, db, d, "_history")
+	table, there, err := locate(ctx, db, d, d.Names().Version+"_history")
 	if err != nil || !there {
 		return 0, err
 	}
@@ -56,7 +56,7 @@ func ready(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // no migration, which suggests that another tool created the tables. On MySQL, a history table
 // without migrations is accepted, because an interrupted first migration leaves one.
 func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	_, there, err := locate(ctx, db, d, "")
+	_, there, err := locate(ctx, db, d, d.Names().Version)
 	if err != nil || !there {
 		return err
 	}
@@ -64,7 +64,7 @@ func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	}
 	if d.Stepwise() { // MySQL creates the tables before goose records the migration, which is safe to rerun
-		if _, noted, err := locate(ctx, db, d, "_history"); err != nil || noted {
+		if _, noted, err := locate(ctx, db, d, d.Names().Version+"_history"); err != nil || noted {
 			return err
 		}
 	}
@@ -109,12 +109,11 @@ func newest(d dialect.Dialect) (version int64) {
 	return version
 }
 
-// locate looks for the table named [dialect.Names.Version] plus suffix, and returns its quoted name
+// locate looks for the table with the given unqualified name, and returns its quoted name
 // and whether it exists. It searches only the schema being migrated, not the rest of search_path.
 // For a custom dialect of another database, it reports no table and leaves the checks to goose.
-func locate(ctx context.Context, db *sql.DB, d dialect.Dialect, suffix string) (table string, there bool, err error) {
+func locate(ctx context.Context, db session, d dialect.Dialect, name string) (table string, there bool, err error) {
 	names := d.Names()
-	name := names.Version + suffix
 	switch d.Name {
 	case dialect.SQLite.Name:
 		err = db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM sqlite_master WHERE name = '`+name+`'`).Scan(&there)

@@ -225,7 +225,7 @@ func buildStatements(ctx context.Context, s session, d dialect.Dialect) (stateme
 }
 
 func dropStatements(ctx context.Context, db session, d dialect.Dialect, version int64) (statements []string, err error) {
-	err = rows(ctx, db, d, "drop_indexes", func(scan func(...any) error) error {
+	err = rows(ctx, db, d, "drop_indexes", indexRows(d, indexFiles[costVersion]), func(scan func(...any) error) error {
 		var s string
 		migration := int64(ageVersion)
 		err := scan(&s, &migration)
@@ -288,7 +288,16 @@ func isPostgres(d dialect.Dialect) bool {
 }
 
 func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []index, err error) {
-	err = rows(ctx, db, d, "missing_indexes", func(scan func(...any) error) error {
+	if err := d.Validate(); err != nil {
+		return nil, err
+	}
+	wanted := indexRows(d, indexFiles[costVersion])
+	if enabled, err := throttled(ctx, db, d); err != nil {
+		return nil, err
+	} else if enabled {
+		wanted += indexRows(d, throttleFile)
+	}
+	err = rows(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
 		var m index
 		err := scan(&m.building, &m.held, &m.table, &m.statement)
 		missing = append(missing, m)
@@ -299,11 +308,8 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 
 // rows runs a named statement from the dialect's file database.sql and calls each for every row. It
 // does nothing if the dialect lacks the file or the statement, because such a dialect has no
-// indexes for [BuildIndexes] to build.
-func rows(ctx context.Context, db session, d dialect.Dialect, statement string, each func(scan func(...any) error) error) error {
-	if err := d.Validate(); err != nil {
-		return err
-	}
+// indexes for [BuildIndexes] to build. indexes comes from [indexRows].
+func rows(ctx context.Context, db session, d dialect.Dialect, statement, indexes string, each func(scan func(...any) error) error) error {
 	queries, err := d.Queries("database.sql")
 	if errors.Is(err, fs.ErrNotExist) || err == nil && queries[statement] == "" {
 		return nil
@@ -311,7 +317,7 @@ func rows(ctx context.Context, db session, d dialect.Dialect, statement string, 
 	if err != nil {
 		return err
 	}
-	found, err := db.QueryContext(ctx, strings.Replace(queries[statement], "/* migration 5 */", costIndexes(d), 1)) //nolint:rowserrcheck // sqlrows.Each checks Err
+	found, err := db.QueryContext(ctx, strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {
 		return err
 	}
@@ -332,10 +338,10 @@ var (
 	lineBreak   = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
 )
 
-// costIndexes returns the indexes that migration 5 defines, as SQL that appends a row for each to a
+// indexRows returns the indexes that a migration file defines, as SQL that appends a row for each to a
 // query. The columns are the quoted table, the unquoted index name and the rest of the definition.
-func costIndexes(d dialect.Dialect) string {
-	text, _ := fs.ReadFile(d.Migrations, indexFiles[costVersion]) // a custom dialect may lack the file
+func indexRows(d dialect.Dialect, file string) string {
+	text, _ := fs.ReadFile(d.Migrations, file) // a custom dialect may lack the file
 	var list strings.Builder
 	for _, m := range createIndex.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
 		definition := strings.ReplaceAll(lineBreak.ReplaceAllString(m[3], " "), "'", "''")

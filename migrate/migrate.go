@@ -24,6 +24,12 @@
 // The tables of migrations 3, 4 and 6 to 8 start empty, and are optional. A service that lacks them, or
 // lacks privileges on them, runs without their features and gains them without a restart. With custom
 // table names, each of these names starts with the configured name instead.
+//
+// # Throttling
+//
+// Package router/throttle also needs the tables inbox_stored_throttles and inbox_stored_rates, and two
+// more indexes on inbox_stored. Every write maintains these indexes, so the numbered migrations omit
+// them. Call [Throttle] after Up to opt in.
 package migrate
 
 import (
@@ -74,24 +80,29 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			return nil
 		})
 	}
-	err = up()
-	if d.Name == dialect.SQLite.Name {
-		// SQLite allows one writer at a time, so holding a migration lock would block goose itself.
-		// Concurrent processes race instead. Each migration is one transaction, so the loser is
-		// rolled back, and its retry finds the migration applied.
-		for try := 0; err != nil && !errors.Is(err, errForeign) && try < 10; try++ {
-			select { // back off, because without a busy timeout SQLite fails immediately
-			case <-ctx.Done():
-				return wrap("up", err)
-			case <-time.After(time.Duration(try) * 10 * time.Millisecond):
-			}
-			err = up()
-		}
-	}
-	return wrap("up", engine.Explain(ctx, d, engine.Pool(db), err))
+	return wrap("up", engine.Explain(ctx, d, engine.Pool(db), retryOnSQLite(ctx, d, up)))
 }
 
-// Down reverts all migrations, newest first. It drops the tables and all messages in them.
+// retryOnSQLite runs fn, and on SQLite retries it after an error.
+//
+// SQLite allows one writer at a time, so holding a migration lock would block goose itself.
+// Concurrent processes race instead. Each migration is one transaction, so the loser is
+// rolled back, and its retry finds the migration applied.
+func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) error {
+	err := fn()
+	for try := 0; d.Name == dialect.SQLite.Name && err != nil && !errors.Is(err, errForeign) && try < 10; try++ {
+		select { // back off, because without a busy timeout SQLite fails immediately
+		case <-ctx.Done():
+			return err
+		case <-time.After(time.Duration(try) * 10 * time.Millisecond):
+		}
+		err = fn()
+	}
+	return err
+}
+
+// Down reverts all migrations, newest first. It drops the tables and all messages in them. It also
+// drops the tables of [Throttle].
 func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	p, err := provider(db, d)
 	if err != nil {
@@ -101,8 +112,10 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return wrap("down", err)
 	}
 	return wrap("down", locked(ctx, db, d, func() error {
-		_, err := p.DownTo(ctx, 0)
-		return newer(err)
+		if _, err := p.DownTo(ctx, 0); err != nil {
+			return newer(err)
+		}
+		return withSessionLock(ctx, db, d, func(s session) error { return dropThrottleTables(ctx, s, d) })
 	}))
 }
 

@@ -113,6 +113,24 @@ func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	return err
 }
 
+// withSessionLock runs fn while holding the MySQL migration lock. On other databases it only calls fn.
+func withSessionLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) (err error) {
+	if !d.Stepwise() {
+		return fn(db)
+	}
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	l := sessionLock{Names: d.Names(), db: db}
+	if err := l.SessionLock(ctx, conn); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
+	return fn(conn)
+}
+
 // Server error numbers. See
 // https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html
 const (
@@ -203,7 +221,7 @@ func remedied(err error) error {
 }
 
 // locateMySQL implements locate for MySQL and MariaDB.
-func locateMySQL(ctx context.Context, db *sql.DB, schema, name string) (table string, there bool, err error) {
+func locateMySQL(ctx context.Context, db session, schema, name string) (table string, there bool, err error) {
 	err = db.QueryRowContext(ctx, "SELECT CONCAT('`', table_schema, '`.`', table_name, '`') FROM information_schema.tables "+
 		`WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ?`, schema, name).Scan(&table)
 	if errors.Is(err, sql.ErrNoRows) {

@@ -20,6 +20,7 @@ func TestAccessCheckCoversEveryTable(t *testing.T) {
 		d := dialect.Postgres.WithNames(names)
 		execute(t, db, `CREATE SCHEMA app; CREATE TABLE unrelated (); GRANT SELECT ON unrelated TO PUBLIC; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC`)
 		require.NoError(t, migrate.Up(t.Context(), db, d))
+		require.NoError(t, migrate.Throttle(t.Context(), db, d))
 		queries, err := d.Queries("database.sql")
 		require.NoError(t, err)
 		remedy := func() (remedy string, err error) {

@@ -1,0 +1,114 @@
+package migrate
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
+)
+
+// throttleFile may contain only CREATE TABLE and CREATE INDEX statements.
+const throttleFile = "optional/throttle.sql"
+
+var createTable = regexp.MustCompile(`(?m)^CREATE TABLE [^;]+`)
+
+// Throttle creates the tables and indexes that package router/throttle needs. Call it after [Up]. It
+// is safe to run repeatedly and from several processes concurrently.
+//
+// Throttle also builds all other missing indexes. If a table is large or busy, it waits and blocks
+// like [BuildIndexes], so run it as a deployment step.
+//
+// Once the tables exist, Up, BuildIndexes and [MissingIndexes] include the new indexes. [FS] and
+// [Print] never do. For another migration tool, run "watermill-inbox migrate print --throttle".
+func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	if db == nil {
+		return errNoDatabase
+	}
+	if err := d.Validate(); err != nil {
+		return err
+	}
+	if d.Name != dialect.Postgres.Name && d.Name != dialect.SQLite.Name && !d.Stepwise() {
+		return fmt.Errorf("migrate: throttle: the custom dialect %s is not supported; apply migrations/%s with another tool", d.Name, throttleFile)
+	}
+	script, err := fs.ReadFile(d.Migrations, throttleFile)
+	if err != nil {
+		return fmt.Errorf("migrate: throttle: %w; copy the file from the migrations of a built-in dialect", err)
+	}
+	if err := retryOnSQLite(ctx, d, func() error { return enableThrottle(ctx, db, d, string(script)) }); err != nil {
+		return wrap("throttle", engine.Explain(ctx, d, engine.Pool(db), err))
+	}
+	return BuildIndexes(ctx, db, d)
+}
+
+// enableThrottle creates the tables of script, and builds the indexes of small and idle tables.
+func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script string) error {
+	if _, exists, err := locate(ctx, db, d, d.Names().Stored); err != nil {
+		return err
+	} else if !exists {
+		return fmt.Errorf("the table %s does not exist; first call migrate.Up or run watermill-inbox migrate up", d.Names().Stored)
+	}
+	if err := ready(ctx, db, d); err != nil {
+		return err
+	}
+	if replaced(ctx, db, d) { // BuildIndexes would build nothing
+		if enabled, err := throttled(ctx, db, d); err != nil || enabled {
+			return err
+		}
+		return errors.New("a newer release has migrated the tables, so nothing was changed; use that release to create the throttle tables")
+	}
+	return locked(ctx, db, d, func() error {
+		if err := withSessionLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) }); err != nil {
+			return err
+		}
+		_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the indexes
+		return nil
+	})
+}
+
+// throttled reports whether the database has opted in to throttling. The table that shows this is
+// created first and dropped last.
+func throttled(ctx context.Context, s session, d dialect.Dialect) (bool, error) {
+	_, exists, err := locate(ctx, s, d, d.Names().Stored+"_throttles")
+	return exists, err
+}
+
+func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, script string) error {
+	rates, exists, err := locate(ctx, s, d, d.Names().Stored+"_rates")
+	if err != nil {
+		return err
+	}
+	if exists { // even CREATE TABLE IF NOT EXISTS would need the CREATE privilege
+		if enabled, err := throttled(ctx, s, d); err != nil || enabled {
+			return err
+		}
+		return fmt.Errorf("another table has the name %s; rename that table", rates)
+	}
+	for _, statement := range createTable.FindAllString(d.Rewrite(script), -1) {
+		if _, err := s.ExecContext(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error {
+	if enabled, err := throttled(ctx, s, d); err != nil || !enabled {
+		return err
+	}
+	for _, suffix := range []string{"_rates", "_throttles"} {
+		// An unqualified name could resolve to another schema.
+		table, exists, err := locate(ctx, s, d, d.Names().Stored+suffix)
+		if exists {
+			_, err = s.ExecContext(ctx, `DROP TABLE IF EXISTS `+table)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
