@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -60,8 +61,8 @@ type Forwarder struct {
 	failing  atomic.Pointer[session] // the session that last reported an outage
 	breakers *outage.Breakers
 	paused   *pausedTopics
-	errors   *errorLog // nil for an inbox queue
-	gate storage.Gate // nil unless the consumer is throttled
+	errors   *errorLog    // nil for an inbox queue
+	gate     storage.Gate // nil unless the consumer is throttled
 
 	refill          refill
 	sqlOutbox       bool // each write of results costs a commit

@@ -78,7 +78,7 @@ func (r *run) fetch(ctx context.Context) {
 
 // refill holds the thresholds that keep the workers supplied with rows.
 type refill struct {
-	maxHeld int // the forwarder leases at most this many rows
+	maxHeld  int // the forwarder leases at most this many rows
 	minClaim int // a claim waits until it can lease this many rows
 	minWrite int // this many published rows are written without waiting for more
 }

@@ -1,6 +1,13 @@
 package outboxstore
 
-import "crypto/rand"
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+)
 
 // This file connects a [storage.Gate] to a forwarder and to its queue.
 

@@ -1,5 +1,13 @@
 package router
 
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
+)
+
 // registerThrottled implements [throttled.Register].
 func (s *subscription) registerThrottled(consumer string) (throttled.Router, bool) {
 	if s.request.done.Load() {

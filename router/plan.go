@@ -27,7 +27,7 @@ type handlerSpec struct {
 	missing      string               // "subscriber" or "function" if that argument is nil
 	parallelErr  error
 	delivers     string // the consumer of an inbox subscriber, known after Subscribe
-	throttled string // the consumer of a subscriber of package throttle, known after Subscribe
+	throttled    string // the consumer of a subscriber of package throttle, known after Subscribe
 	inFlight     inFlightSetting
 	recordSource string // the argument of transport.OfferRecordOrder, if the subscriber has called it
 }

@@ -34,7 +34,7 @@ type subscription struct {
 	rescued  atomic.Pointer[chan struct{}]
 	stores   bool          // the inbox can store and deliver the broker's messages
 	prepared chan struct{} // closed once stores is set
-	started chan struct{} // closed once the handler may receive all messages; see pump
+	started  chan struct{} // closed once the handler may receive all messages; see pump
 
 	label  string       // names the handler in health errors
 	broker *brokerCheck // nil if the subscriber cannot be checked

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
 // guard is the router's subscriber decorator. It controls when the subscriber's context is canceled

@@ -25,7 +25,7 @@ type clock struct {
 	rows     map[rowID]entry
 	changes  int      // increases when a sync finds rows that were added, changed or finished
 	backoffs sync.Map // the delays of the retries since the last sync, by retryID
-	refills sync.Map // when a rate allows the next start, by throttled queue
+	refills  sync.Map // when a rate allows the next start, by throttled queue
 }
 
 type retryID struct{ consumer, messageID string }

@@ -153,7 +153,10 @@ func (h *Harness) openSQLite() (err error) {
 		return err
 	}
 	h.t.Cleanup(func() { _ = h.DB.Close() })
-	return migrate.Up(h.ctx, h.DB, dialect.SQLite)
+	if err := migrate.Up(h.ctx, h.DB, dialect.SQLite); err != nil {
+		return err
+	}
+	return migrate.Throttle(h.ctx, h.DB, dialect.SQLite)
 }
 
 // readTables checks the tables, and records the dead messages of earlier tests.

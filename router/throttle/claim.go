@@ -1,5 +1,18 @@
 package throttle
 
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+)
+
 // claim is one transaction of a gate. It locks the consumer's row, so the replicas claim one at a time.
 // The leased rows are the running messages, so no slot can leak.
 type claim struct {
@@ -90,7 +103,9 @@ func (c *claim) tenant(name string) *tenant {
 }
 
 // room returns how many more messages the claim can start.
-func (c *claim) room() int { return min(c.total.room(), min(c.request.Workers, maxStarts)-c.total.started) }
+func (c *claim) room() int {
+	return min(c.total.room(), min(c.request.Workers, maxStarts)-c.total.started)
+}
 
 // lease leases those of the rows that are still in the state and are not locked.
 func (c *claim) lease(ctx context.Context, state string, seqs []int64) ([]int64, error) {

@@ -1,5 +1,21 @@
 package throttle
 
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
 // gate implements [storage.Gate] for one queue of a consumer. The retry queue has a gate too, because it can
 // hold a broker's messages from before the consumer was throttled. Both gates use the same limits.
 type gate struct {

@@ -1,5 +1,7 @@
 package throttle
 
+import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+
 var logTenantRuleFailed = logline.Error{
 	Event:   "throttle_tenant_rule_failed",
 	Message: "Tenant has no valid throttle rule",

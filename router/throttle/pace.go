@@ -1,5 +1,13 @@
 package throttle
 
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+)
+
 // The limits that can make a message wait.
 const (
 	totalRunning = iota

@@ -1,5 +1,13 @@
 package throttle
 
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+)
+
 // A Rule limits messages across all replicas. The zero value is no limit.
 type Rule struct {
 	// Running is the maximum number of messages that run at the same time. Defaults to no limit.

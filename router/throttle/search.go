@@ -1,5 +1,15 @@
 package throttle
 
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
 // bounds limits the work of a search. The next claim continues where it has stopped.
 type bounds struct {
 	tenants int // listed by one statement

@@ -8,6 +8,28 @@
 // the rules and the order of deployment.
 package throttle
 
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
+)
+
 const minDefaultWorkers, maxWorkers = 16, 10_000
 
 // Config describes a throttled consumer. Other settings, such as the lease and the logger, come from
@@ -70,8 +92,8 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 
 type subscriber struct {
 	transport.Wrapper // of an inboxstore.Subscriber
-	cfg Config
-	db  *sqlrun.Runner
+	cfg               Config
+	db                *sqlrun.Runner
 }
 
 // Subscribe implements [message.Subscriber].

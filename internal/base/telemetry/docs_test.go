@@ -81,6 +81,8 @@ func TestReferenceMetrics(t *testing.T) {
 	ObservePausedTopics(c, nil)()
 	c.attributes = "group, partition, topic"
 	ObserveLag(c, "", "", nil)()
+	c.attributes = "consumer, limit"
+	NewThrottled(c, "")
 	slices.Sort(c.lines)
 
 	var page reference.Page

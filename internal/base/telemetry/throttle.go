@@ -1,5 +1,12 @@
 package telemetry
 
+import (
+	"context"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+)
+
 // NewThrottled returns a function that counts a reached limit of a throttled consumer. limits lists the
 // possible names, whose series start at 0.
 func NewThrottled(provider metric.MeterProvider, consumer string, limits ...string) func(ctx context.Context, limit string) {

@@ -1,6 +1,13 @@
 // Package throttled lets a subscriber of package throttle find its router, even through wrappers.
 package throttled
 
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
 // Router describes the router of a subscription.
 type Router struct {
 	Work     *uow.UnitOfWork

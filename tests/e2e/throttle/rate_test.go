@@ -1,0 +1,145 @@
+package throttle
+
+import (
+	"cmp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel/attribute"
+	sdk "go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+)
+
+func TestRateIsSpreadAndTenantsTakeTurns(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		h := s.harness(throttle.Config{Total: throttle.Rule{Starts: 3, Per: time.Minute, Burst: 2}}, s.record)
+		s.accept(envelopes("a", "", "a", 30), envelopes("Ä", "k", "b", 2), envelopes("", "", "c", 2))
+		require.NoError(t, h.Advance(19*time.Second))
+		require.Equal(t, []string{"a0", "b0"}, s.started())
+		require.NoError(t, h.Advance(101*time.Second))
+		require.Equal(t, []string{"a0", "b0", "c0", "a1", "b1", "c1", "a2", "a3"}, s.started())
+		require.Equal(t, 26, s.count("shop_stored WHERE state = 'accepted' AND attempt = 0"))
+		require.Equal(t, 1, s.count("shop_stored_throttles WHERE limit_name = 'rate'"))
+	})
+}
+
+func TestTenantRateSavesOnlyItsBurst(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		h := s.harness(throttle.Config{PerTenant: each(throttle.Rule{Starts: 1, Per: time.Hour, Burst: 2})}, s.record)
+		s.accept(envelopes("ä", "", "first", 1))
+		require.NoError(t, h.Advance(24*time.Hour))
+		s.accept(envelopes("ä", "", "a", 5), envelopes("Ä", "", "b", 5))
+		require.NoError(t, h.Advance(time.Hour))
+		require.ElementsMatch(t, []string{"first0", "a0", "a1", "a2", "b0", "b1", "b2"}, s.started())
+	})
+}
+
+func TestChangedRuleAppliesAtOnce(t *testing.T) {
+	s := newSite(t, dialect.SQLite)
+	rule := throttle.Rule{Starts: 1, Per: time.Hour, Burst: 5}
+	h := s.harness(throttle.Config{PerTenant: func(string) throttle.Rule { return rule }}, s.record)
+	s.accept(envelopes("a", "", "a", 20))
+	require.NoError(t, h.Advance(0))
+	rule = throttle.Rule{Starts: 1, Burst: 1}
+	require.NoError(t, h.Advance(3*time.Second))
+	require.Len(t, s.started(), 8)
+}
+
+func TestRatesSurviveAClockThatGoesBack(t *testing.T) {
+	s, rule := newSite(t, dialect.SQLite), throttle.Rule{Starts: 1, Burst: 1}
+	h := s.harness(throttle.Config{Total: rule, PerTenant: each(rule)}, s.record)
+	s.accept(envelopes("a", "", "a", 9))
+	require.NoError(t, h.Advance(0))
+	s.exec("UPDATE shop_stored_throttles SET started_at = started_at + 3600000000; UPDATE shop_stored_rates SET started_at = started_at + 3600000000")
+	require.NoError(t, h.Advance(2*time.Second))
+	require.Len(t, s.started(), 3)
+}
+
+func TestRetriesCountAndAreNeverImmediate(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		h := s.harness(throttle.Config{Total: throttle.Rule{Starts: 1, Per: time.Hour}}, func(msg *message.Message) error {
+			return cmp.Or(s.record(msg), fixture.ErrPlanned)
+		})
+		s.accept(envelopes("a", "k", "a", 2))
+		require.ErrorIs(t, h.Advance(2*time.Hour), fixture.ErrPlanned)
+		require.Equal(t, []string{"a0", "a0", "a0"}, s.started())
+	})
+}
+
+func TestBrokerMessagesFromBeforeTheThrottleAreLimited(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		h := s.harness(throttle.Config{Total: throttle.Rule{Starts: 1, Per: time.Hour}}, s.record)
+		for _, id := range []string{"old0", "old1"} {
+			_, _, err := s.inbox.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: consumer, MessageID: id}, UUID: id, Topic: "orders", Error: "down", OrderingKey: "k"},
+				func(int) time.Duration { return time.Millisecond })
+			require.NoError(t, err)
+		}
+		s.accept(envelopes("", "k", "new", 2))
+		require.NoError(t, h.Advance(150*time.Minute))
+		require.Equal(t, []string{"old0", "old1", "new0"}, s.started())
+	})
+}
+
+func TestBrokenRuleStopsOnlyItsTenant(t *testing.T) {
+	s, broken := newSite(t, dialect.SQLite), true
+	h := s.harness(throttle.Config{PerTenant: func(tenant string) throttle.Rule {
+		switch {
+		case broken && tenant == "a":
+			panic("no plan")
+		case broken && tenant == "b":
+			return throttle.Rule{Running: -1}
+		}
+		return throttle.Rule{}
+	}}, s.record)
+	s.accept(envelopes("a", "", "a", 1), envelopes("b", "", "b", 1), envelopes("c", "", "c", 2))
+	require.NoError(t, h.Advance(0))
+	require.Equal(t, []string{"c0", "c1"}, s.started())
+	require.True(t, s.log.Has("error", "throttle_tenant_rule_failed", "panic: no plan"), s.log)
+	require.True(t, s.log.Has("error", "throttle_tenant_rule_failed", "Running is -1"), s.log)
+	broken = false
+	require.NoError(t, h.Advance(0))
+	require.Len(t, s.started(), 4)
+}
+
+func TestRefilledRatesArePurged(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		s.exec("INSERT INTO shop_stored_rates VALUES ('charge', 'old', 1, 1, 2), ('charge', 'new', 1, 1, 9000000000000000), ('other', 'old', 1, 1, 2)")
+		s.replica(router.Config{}, router.Leased, throttle.Config{}, s.record)
+		s.await(func() bool { return s.count("shop_stored_rates WHERE consumer = 'charge' AND tenant_id = 'old'") == 0 })
+		require.Equal(t, 2, s.count("shop_stored_rates"))
+	})
+}
+
+func TestMetricCountsReachedLimits(t *testing.T) {
+	s, reader := newSite(t, dialect.SQLite), sdk.NewManualReader()
+	h := routertest.New(t, router.Config{MeterProvider: sdk.NewMeterProvider(sdk.WithReader(reader))})
+	s.inbox = h.Inbox
+	h.Router.AddConsumerHandler(consumer, consumer, s.subscriber(h.Inbox, throttle.Config{PerTenant: each(throttle.Rule{Starts: 1})}), s.record)
+	reached := func() (series []string) {
+		require.NoError(t, h.Advance(0))
+		var data metricdata.ResourceMetrics
+		require.NoError(t, reader.Collect(t.Context(), &data))
+		all := data.ScopeMetrics[0].Metrics
+		counter := all[slices.IndexFunc(all, func(m metricdata.Metrics) bool { return m.Name == "watermill_inbox.stored.throttled" })]
+		for _, point := range counter.Data.(metricdata.Sum[int64]).DataPoints {
+			if point.Value > 0 {
+				series = append(series, point.Attributes.Encoded(attribute.DefaultEncoder()))
+			}
+		}
+		return series
+	}
+	s.accept(envelopes("a", "", "a", 1))
+	require.Empty(t, reached())
+	s.accept(envelopes("a", "", "b", 1))
+	require.Equal(t, []string{"consumer=charge,limit=tenant_rate"}, reached())
+}

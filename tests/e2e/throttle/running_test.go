@@ -1,0 +1,88 @@
+package throttle
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+)
+
+// holding returns a handler that runs until release is called or the test ends.
+func (s *site) holding() (handler message.NoPublishHandlerFunc, release func()) {
+	ctx, release := context.WithCancel(s.t.Context())
+	return func(msg *message.Message) error {
+		defer func() { <-ctx.Done() }()
+		return s.record(msg)
+	}, release
+}
+
+// awaitLimit waits until a later claim has reached the limit.
+func (s *site) awaitLimit(name string) {
+	s.exec("UPDATE shop_stored_throttles SET limit_name = '', limited_at = 0")
+	s.await(func() bool { return s.count("shop_stored_throttles WHERE limit_name = '"+name+"'") == 1 })
+}
+
+func TestRunningHoldsAcrossReplicas(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		handler, release := s.holding()
+		s.accept(envelopes("a", "", "a", 9), envelopes("b", "", "b", 9))
+		for range 3 {
+			s.replica(router.Config{}, router.Leased, throttle.Config{Total: throttle.Rule{Running: 5}, PerTenant: each(throttle.Rule{Running: 2}), Workers: 2}, handler)
+		}
+		s.awaitStarts(4)
+		s.awaitLimit("tenant_running")
+		require.ElementsMatch(t, []string{"a0", "a1", "b0", "b1"}, s.started())
+		s.accept(envelopes("c", "", "c", 9))
+		s.awaitLimit("running")
+		require.Equal(t, 5, s.count("shop_stored WHERE attempt > 0"))
+		release()
+		require.Len(t, s.awaitStarts(27), 27)
+	})
+}
+
+func TestTransactionKeepsItsSlotBeyondItsLease(t *testing.T) {
+	for now, d := range map[string]dialect.Dialect{"now()": dialect.Postgres, "UNIX_TIMESTAMP(NOW(6)) * 1000000": dialect.MySQL} {
+		t.Run(d.Name, func(t *testing.T) {
+			s := newSite(t, d)
+			handler, release := s.holding()
+			s.accept(envelopes("a", "", "a", 2))
+			s.replica(router.Config{Accepted: inboxstore.SubscriberConfig{Lease: 300 * time.Millisecond}}, router.Transactional, oneAtATime, handler)
+			s.awaitStarts(1)
+			s.await(func() bool { return s.count("shop_stored WHERE lease_until < "+now) == 1 })
+			s.awaitLimit("running")
+			require.Len(t, s.started(), 1)
+			release()
+			require.ElementsMatch(t, []string{"a0", "a1"}, s.awaitStarts(2))
+		})
+	}
+}
+
+func TestExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		s.accept(envelopes("a", "k", "a", 5), envelopes("b", "", "b", 5))
+		s.exec("UPDATE shop_stored SET state = 'leased', attempt = 2, receipt = 'lost', lease_owner = 'crashed (claimed)', lease_until = due_at")
+		s.replica(router.Config{}, router.Leased, throttle.Config{Total: throttle.Rule{Running: 1, Starts: 1, Per: time.Hour, Burst: 3}}, s.record)
+		s.awaitLimit("rate")
+		require.Equal(t, []string{"a0", "b0", "a1"}, s.awaitStarts(3))
+		require.Equal(t, 7, s.count("shop_stored WHERE state = 'accepted'"))
+	})
+}
+
+func TestFrozenClaimDoesNotBlockPostgres(t *testing.T) {
+	t.Parallel()
+	s, frozen := newSite(t, dialect.Postgres), make(chan struct{})
+	freeze := sync.OnceFunc(func() { close(frozen); <-t.Context().Done() })
+	s.accept(envelopes("a", "", "a", 1))
+	s.replica(router.Config{}, router.Leased, throttle.Config{PerTenant: func(string) throttle.Rule { freeze(); return throttle.Rule{} }}, s.record)
+	<-frozen
+	s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
+	require.Equal(t, []string{"a0"}, s.awaitStarts(1))
+}

@@ -1,0 +1,97 @@
+package throttle
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+)
+
+var oneAtATime = throttle.Config{Total: throttle.Rule{Running: 1}}
+
+func TestEveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		const tenants = 150 // more than a claim lists
+		var all []inboxstore.Envelope
+		for i := range tenants {
+			all = append(all, envelopes(fixture.ID(i), "", fixture.ID(i)+"/", 3)...)
+		}
+		s.accept(all)
+		for range 2 {
+			s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
+		}
+		for n, id := range s.awaitStarts(tenants + 10)[:tenants+10] {
+			require.Equal(t, fmt.Sprintf("%s/%d", fixture.ID(n%tenants), n/tenants), id)
+		}
+	})
+}
+
+func TestTenantsThatCannotStartHideNoOther(t *testing.T) {
+	for name, c := range map[string]struct{ tenants, due int }{"scheduled": {400, 0}, "blocked": {400, 1}, "long blocked": {40, 20}} {
+		t.Run(name, func(t *testing.T) {
+			onEachDatabase(t, func(t *testing.T, s *site) {
+				s.accept(envelopes("z", "", "z", 20), envelopes(fixture.ID(c.tenants/2)+"x", "k", "m", 20))
+				var all []inboxstore.Envelope
+				for i := range c.tenants {
+					all = append(all, blocked(fixture.ID(i), fixture.ID(i), c.due)...)
+				}
+				s.accept(all)
+				s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
+				require.Subset(t, s.awaitStarts(40)[:10], []string{"z0", "m0"})
+				require.Equal(t, len(all), s.count("shop_stored WHERE attempt = 0"))
+			})
+		})
+	}
+}
+
+func TestBlockedKeysHideNoOtherMessage(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		all := blocked("a", "hot", 500)
+		for i := range 150 {
+			all = append(all, blocked("a", fixture.ID(i), 1)...)
+		}
+		s.accept(all, envelopes("a", "z", "z", 2), envelopes("a", "", "keyless", 1), envelopes("a", "a", "a", 2))
+		s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
+		require.ElementsMatch(t, []string{"z0", "z1", "keyless0", "a0", "a1"}, s.awaitStarts(5))
+	})
+}
+
+func TestOldestMessageGoesFirstWhateverItsKey(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		s.accept(envelopes("a", "z", "z", 2), envelopes("a", "", "keyless", 1), envelopes("a", "b", "b", 1))
+		s.replica(router.Config{}, router.Transactional, oneAtATime, s.record)
+		require.Equal(t, []string{"z0", "z1", "keyless0", "b0"}, s.awaitStarts(4))
+	})
+}
+
+func TestLockedMessageUsesNoStart(t *testing.T) {
+	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.MySQL} {
+		t.Run(d.Name, func(t *testing.T) {
+			s := newSite(t, d)
+			results, err := s.inbox.AcceptOwn(t.Context(), envelopes("a", "", "a", 3)...)
+			require.NoError(t, err)
+			tx, err := s.db.Begin()
+			require.NoError(t, err)
+			defer func() { require.NoError(t, tx.Rollback()) }()
+			_, err = tx.Exec(fmt.Sprintf("UPDATE shop_stored SET topic = 'locked' WHERE seq = %d", results[0].Seq))
+			require.NoError(t, err)
+			s.replica(router.Config{}, router.Leased, throttle.Config{Total: throttle.Rule{Starts: 1, Per: time.Hour}}, s.record)
+			require.Equal(t, []string{"a1"}, s.awaitStarts(1))
+		})
+	}
+}
+
+func TestDueTimeAsText(t *testing.T) {
+	s := newSite(t, dialect.SQLite)
+	s.accept(envelopes("a", "", "a", 1), envelopes("b", "k", "b", 1))
+	s.exec("UPDATE shop_stored SET due_at = datetime('now')")
+	s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
+	require.Equal(t, []string{"a0", "b0"}, s.awaitStarts(2))
+}

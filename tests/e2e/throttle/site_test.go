@@ -1,0 +1,176 @@
+// Package throttle tests throttled consumers on every database.
+package throttle
+
+import (
+	"context"
+	"database/sql"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	_ "github.com/go-sql-driver/mysql"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
+)
+
+func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
+
+const consumer = "charge"
+
+// site is a migrated database with custom table names.
+type site struct {
+	t       *testing.T
+	db      *sql.DB
+	dialect dialect.Dialect
+	inbox   *inboxstore.Store
+	log     *testlog.Logger
+
+	mu     sync.Mutex
+	starts []string // message IDs
+}
+
+func onEachDatabase(t *testing.T, test func(*testing.T, *site)) {
+	t.Parallel()
+	for _, d := range []dialect.Dialect{dialect.SQLite, dialect.Postgres, dialect.MySQL} {
+		t.Run(d.Name, func(t *testing.T) {
+			t.Parallel()
+			test(t, newSite(t, d))
+		})
+	}
+}
+
+func newSite(t *testing.T, d dialect.Dialect) *site {
+	s := newPlainSite(t, d)
+	require.NoError(t, migrate.Throttle(t.Context(), s.db, s.dialect))
+	return s
+}
+
+// newPlainSite omits the throttle's tables.
+func newPlainSite(t *testing.T, d dialect.Dialect) *site {
+	s := &site{t: t, log: testlog.New(), dialect: d.WithNames(dialect.Names{Stored: "shop_stored"})}
+	var err error
+	switch d.Name {
+	case dialect.SQLite.Name:
+		s.db, err = sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db")+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)")
+	case dialect.Postgres.Name:
+		s.db, err = sql.Open("postgres", servicetest.PostgresDSN(t))
+	default:
+		s.db, err = mysqluow.Open(servicetest.MySQLDSN(t))
+	}
+	require.NoError(t, err)
+	s.db.SetMaxIdleConns(10)
+	t.Cleanup(func() { require.NoError(t, s.db.Close()) })
+	require.NoError(t, migrate.Up(t.Context(), s.db, s.dialect))
+	s.inbox = s.newInbox()
+	return s
+}
+
+func (s *site) newInbox() *inboxstore.Store { return inboxstore.New(uow.New(uow.SQL(s.db), s.dialect)) }
+
+// envelopes returns n messages of a tenant, with the IDs "PREFIX0" and so on.
+func envelopes(tenant, key, prefix string, n int) (list []inboxstore.Envelope) {
+	for i := range n {
+		list = append(list, inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
+			Tenant: tenant, OrderingKey: key, Message: message.NewMessage(prefix+strconv.Itoa(i), nil),
+		}})
+	}
+	return list
+}
+
+// blocked returns a scheduled message that blocks n due messages.
+func blocked(tenant, key string, n int) []inboxstore.Envelope {
+	list := envelopes(tenant, key, key+"/", 1+n)
+	list[0].DueAt = time.Now().Add(time.Hour)
+	return list
+}
+
+func (s *site) accept(lists ...[]inboxstore.Envelope) {
+	_, err := s.inbox.AcceptOwn(s.t.Context(), slices.Concat(lists...)...)
+	require.NoError(s.t, err)
+}
+
+func (s *site) record(msg *message.Message) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.starts = append(s.starts, msg.UUID)
+	return nil
+}
+
+func (s *site) started() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.starts)
+}
+
+func (s *site) await(condition func() bool) {
+	s.t.Helper()
+	require.Eventually(s.t, condition, fixture.Timeout, 5*time.Millisecond, "log: %s", s.log)
+}
+
+func (s *site) awaitStarts(n int) []string {
+	s.t.Helper()
+	s.await(func() bool { return len(s.started()) >= n })
+	return s.started()
+}
+
+func (s *site) count(from string) (n int) {
+	assert.NoError(s.t, s.db.QueryRow("SELECT count(*) FROM "+from).Scan(&n))
+	return n
+}
+
+func (s *site) exec(statement string) {
+	_, err := s.db.Exec(statement)
+	require.NoError(s.t, err)
+}
+
+func (s *site) subscriber(store *inboxstore.Store, cfg throttle.Config) message.Subscriber {
+	cfg.Consumer = consumer
+	sub, err := throttle.NewSubscriber(store, cfg)
+	require.NoError(s.t, err)
+	return sub
+}
+
+// harness runs a throttled handler on a manual clock.
+func (s *site) harness(cfg throttle.Config, handler message.NoPublishHandlerFunc) *routertest.Harness {
+	h := routertest.New(s.t, router.Config{Inbox: s.inbox, Accepted: inboxstore.SubscriberConfig{Logger: s.log}})
+	h.Router.AddConsumerHandler(consumer, consumer, s.subscriber(s.inbox, cfg), handler)
+	return h
+}
+
+// replica runs a throttled handler until the test ends.
+func (s *site) replica(settings router.Config, mode router.Mode, cfg throttle.Config, handler message.NoPublishHandlerFunc) {
+	store := s.newInbox()
+	settings.Inbox, settings.Accepted.Poll = store, 100*time.Millisecond
+	r, err := router.New(settings, s.log)
+	require.NoError(s.t, err)
+	r.AddConsumerHandler(consumer, consumer, router.Configure(s.subscriber(store, cfg), router.SubscriberConfig{Mode: mode}), handler)
+	result := make(chan error, 1)
+	go func() { result <- r.Run(context.Background()) }()
+	testutil.AwaitRunning(s.t, r, result)
+	s.t.Cleanup(func() {
+		require.NoError(s.t, r.Close())
+		require.NoError(s.t, <-result)
+	})
+}
+
+func each(rule throttle.Rule) func(string) throttle.Rule {
+	return func(string) throttle.Rule { return rule }
+}
