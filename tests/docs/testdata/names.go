@@ -51,6 +51,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq/amqpv3"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/tests/storetest"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 	"github.com/watermill-inbox/watermill-inbox/uow"

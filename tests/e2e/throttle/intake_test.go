@@ -27,7 +27,7 @@ func byMetadata(cfg router.SubscriberConfig) router.SubscriberConfig {
 	return cfg
 }
 
-func TestIntakeKeepsTheRoutersKey(t *testing.T) {
+func TestB18_IntakeKeepsTheRoutersKey(t *testing.T) {
 	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "leased": {Mode: router.Leased}, "shared": {Batch: 5}} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, dialect.SQLite)
@@ -42,7 +42,7 @@ func TestIntakeKeepsTheRoutersKey(t *testing.T) {
 	}
 }
 
-func TestIntakeDoesNotMergeTheKeysOfTenants(t *testing.T) {
+func TestB18_IntakeDoesNotMergeTheKeysOfTenants(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	h := s.harness(oneAtATime, s.record)
 	h.Router.AddConsumerHandler("intake", "orders", router.Configure(h.Subscriber, byMetadata(router.SubscriberConfig{})),
@@ -51,7 +51,7 @@ func TestIntakeDoesNotMergeTheKeysOfTenants(t *testing.T) {
 	require.Equal(t, []string{"1", "2"}, s.started())
 }
 
-func TestIntakeRetainsMessagesThatItCannotAccept(t *testing.T) {
+func TestB18_IntakeRetainsMessagesThatItCannotAccept(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	h := routertest.New(t, router.Config{Inbox: s.inbox})
 	h.Router.AddConsumerHandler("self", "loop", h.Subscriber, throttle.Intake(s.inbox, "self", nil))

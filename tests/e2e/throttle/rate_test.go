@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-func TestRateIsSpreadAndTenantsTakeTurns(t *testing.T) {
+func TestB18_RateIsSpreadAndTenantsTakeTurns(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		h := s.harness(throttle.Config{Total: throttle.Rule{Starts: 3, Per: time.Minute, Burst: 2}}, s.record)
 		s.accept(envelopes("a", "", "a", 30), envelopes("Ä", "k", "b", 2), envelopes("", "", "c", 2))
@@ -33,7 +33,7 @@ func TestRateIsSpreadAndTenantsTakeTurns(t *testing.T) {
 	})
 }
 
-func TestTenantRateSavesOnlyItsBurst(t *testing.T) {
+func TestB18_TenantRateSavesOnlyItsBurst(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		h := s.harness(throttle.Config{PerTenant: each(throttle.Rule{Starts: 1, Per: time.Hour, Burst: 2})}, s.record)
 		s.accept(envelopes("ä", "", "first", 1))
@@ -44,7 +44,7 @@ func TestTenantRateSavesOnlyItsBurst(t *testing.T) {
 	})
 }
 
-func TestChangedRuleAppliesAtOnce(t *testing.T) {
+func TestB18_ChangedRuleAppliesAtOnce(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	rule := throttle.Rule{Starts: 1, Per: time.Hour, Burst: 5}
 	h := s.harness(throttle.Config{PerTenant: func(string) throttle.Rule { return rule }}, s.record)
@@ -55,7 +55,7 @@ func TestChangedRuleAppliesAtOnce(t *testing.T) {
 	require.Len(t, s.started(), 8)
 }
 
-func TestRatesSurviveAClockThatGoesBack(t *testing.T) {
+func TestB18_RatesSurviveAClockThatGoesBack(t *testing.T) {
 	s, rule := newSite(t, dialect.SQLite), throttle.Rule{Starts: 1, Burst: 1}
 	h := s.harness(throttle.Config{Total: rule, PerTenant: each(rule)}, s.record)
 	s.accept(envelopes("a", "", "a", 9))
@@ -65,7 +65,7 @@ func TestRatesSurviveAClockThatGoesBack(t *testing.T) {
 	require.Len(t, s.started(), 3)
 }
 
-func TestRetriesCountAndAreNeverImmediate(t *testing.T) {
+func TestB18_RetriesCountAndAreNeverImmediate(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		h := s.harness(throttle.Config{Total: throttle.Rule{Starts: 1, Per: time.Hour}}, func(msg *message.Message) error {
 			return cmp.Or(s.record(msg), fixture.ErrPlanned)
@@ -76,7 +76,7 @@ func TestRetriesCountAndAreNeverImmediate(t *testing.T) {
 	})
 }
 
-func TestBrokerMessagesFromBeforeTheThrottleAreLimited(t *testing.T) {
+func TestB18_BrokerMessagesFromBeforeTheThrottleAreLimited(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		h := s.harness(throttle.Config{Total: throttle.Rule{Starts: 1, Per: time.Hour}}, s.record)
 		for _, id := range []string{"old0", "old1"} {
@@ -90,7 +90,7 @@ func TestBrokerMessagesFromBeforeTheThrottleAreLimited(t *testing.T) {
 	})
 }
 
-func TestBrokenRuleStopsOnlyItsTenant(t *testing.T) {
+func TestB18_BrokenRuleStopsOnlyItsTenant(t *testing.T) {
 	s, broken := newSite(t, dialect.SQLite), true
 	h := s.harness(throttle.Config{PerTenant: func(tenant string) throttle.Rule {
 		switch {
@@ -111,7 +111,7 @@ func TestBrokenRuleStopsOnlyItsTenant(t *testing.T) {
 	require.Len(t, s.started(), 4)
 }
 
-func TestRefilledRatesArePurged(t *testing.T) {
+func TestB18_RefilledRatesArePurged(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		s.exec("INSERT INTO shop_stored_rates VALUES ('charge', 'old', 1, 1, 2), ('charge', 'new', 1, 1, 9000000000000000), ('other', 'old', 1, 1, 2)")
 		s.replica(router.Config{}, router.Leased, throttle.Config{}, s.record)
@@ -120,7 +120,7 @@ func TestRefilledRatesArePurged(t *testing.T) {
 	})
 }
 
-func TestMetricCountsReachedLimits(t *testing.T) {
+func TestB18_MetricCountsReachedLimits(t *testing.T) {
 	s, reader := newSite(t, dialect.SQLite), sdk.NewManualReader()
 	h := routertest.New(t, router.Config{MeterProvider: sdk.NewMeterProvider(sdk.WithReader(reader))})
 	s.inbox = h.Inbox

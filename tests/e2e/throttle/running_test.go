@@ -30,7 +30,7 @@ func (s *site) awaitLimit(name string) {
 	s.await(func() bool { return s.count("shop_stored_throttles WHERE limit_name = '"+name+"'") == 1 })
 }
 
-func TestRunningHoldsAcrossReplicas(t *testing.T) {
+func TestB18_RunningHoldsAcrossReplicas(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		handler, release := s.holding()
 		s.accept(envelopes("a", "", "a", 9), envelopes("b", "", "b", 9))
@@ -48,7 +48,7 @@ func TestRunningHoldsAcrossReplicas(t *testing.T) {
 	})
 }
 
-func TestTransactionKeepsItsSlotBeyondItsLease(t *testing.T) {
+func TestB18_TransactionKeepsItsSlotBeyondItsLease(t *testing.T) {
 	for now, d := range map[string]dialect.Dialect{"now()": dialect.Postgres, "UNIX_TIMESTAMP(NOW(6)) * 1000000": dialect.MySQL} {
 		t.Run(d.Name, func(t *testing.T) {
 			s := newSite(t, d)
@@ -65,7 +65,7 @@ func TestTransactionKeepsItsSlotBeyondItsLease(t *testing.T) {
 	}
 }
 
-func TestExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
+func TestB18_ExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		s.accept(envelopes("a", "k", "a", 5), envelopes("b", "", "b", 5))
 		s.exec("UPDATE shop_stored SET state = 'leased', attempt = 2, receipt = 'lost', lease_owner = 'crashed (claimed)', lease_until = due_at")
@@ -76,7 +76,7 @@ func TestExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
 	})
 }
 
-func TestFrozenClaimDoesNotBlockPostgres(t *testing.T) {
+func TestB18_FrozenClaimDoesNotBlockPostgres(t *testing.T) {
 	t.Parallel()
 	s, frozen := newSite(t, dialect.Postgres), make(chan struct{})
 	freeze := sync.OnceFunc(func() { close(frozen); <-t.Context().Done() })

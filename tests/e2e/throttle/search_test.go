@@ -16,7 +16,7 @@ import (
 
 var oneAtATime = throttle.Config{Total: throttle.Rule{Running: 1}}
 
-func TestEveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
+func TestB18_EveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		const tenants = 150 // more than a claim lists
 		var all []inboxstore.Envelope
@@ -33,7 +33,7 @@ func TestEveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
 	})
 }
 
-func TestTenantsThatCannotStartHideNoOther(t *testing.T) {
+func TestB18_TenantsThatCannotStartHideNoOther(t *testing.T) {
 	for name, c := range map[string]struct{ tenants, due int }{"scheduled": {400, 0}, "blocked": {400, 1}, "long blocked": {40, 20}} {
 		t.Run(name, func(t *testing.T) {
 			onEachDatabase(t, func(t *testing.T, s *site) {
@@ -51,7 +51,7 @@ func TestTenantsThatCannotStartHideNoOther(t *testing.T) {
 	}
 }
 
-func TestBlockedKeysHideNoOtherMessage(t *testing.T) {
+func TestB18_BlockedKeysHideNoOtherMessage(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		all := blocked("a", "hot", 500)
 		for i := range 150 {
@@ -63,7 +63,7 @@ func TestBlockedKeysHideNoOtherMessage(t *testing.T) {
 	})
 }
 
-func TestOldestMessageGoesFirstWhateverItsKey(t *testing.T) {
+func TestB18_OldestMessageGoesFirstWhateverItsKey(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		s.accept(envelopes("a", "z", "z", 2), envelopes("a", "", "keyless", 1), envelopes("a", "b", "b", 1))
 		s.replica(router.Config{}, router.Transactional, oneAtATime, s.record)
@@ -71,7 +71,7 @@ func TestOldestMessageGoesFirstWhateverItsKey(t *testing.T) {
 	})
 }
 
-func TestLockedMessageUsesNoStart(t *testing.T) {
+func TestB18_LockedMessageUsesNoStart(t *testing.T) {
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.MySQL} {
 		t.Run(d.Name, func(t *testing.T) {
 			s := newSite(t, d)
@@ -88,7 +88,7 @@ func TestLockedMessageUsesNoStart(t *testing.T) {
 	}
 }
 
-func TestDueTimeAsText(t *testing.T) {
+func TestB18_DueTimeAsText(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	s.accept(envelopes("a", "", "a", 1), envelopes("b", "k", "b", 1))
 	s.exec("UPDATE shop_stored SET due_at = datetime('now')")

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func TestInvalidConfigIsRefused(t *testing.T) {
+func TestB18_InvalidConfigIsRefused(t *testing.T) {
 	s := newPlainSite(t, dialect.SQLite)
 	for want, cfg := range map[string]throttle.Config{
 		"Config.Consumer":            {},
@@ -51,7 +51,7 @@ func (s *site) startupError(add func(*router.Router, message.Subscriber)) error 
 	return r.Run(ctx)
 }
 
-func TestMissingTablesNameTheCommand(t *testing.T) {
+func TestB18_MissingTablesNameTheCommand(t *testing.T) {
 	for _, d := range []dialect.Dialect{dialect.SQLite, dialect.Postgres, dialect.MySQL} {
 		t.Run(d.Name, func(t *testing.T) {
 			s := newPlainSite(t, d)
@@ -65,7 +65,7 @@ func TestMissingTablesNameTheCommand(t *testing.T) {
 // hide wraps a subscriber so that the router cannot inspect it.
 func hide(sub message.Subscriber) message.Subscriber { return fake.SubscriberFunc(sub.Subscribe) }
 
-func TestSettingsThatBreakLimitsFailAtStartup(t *testing.T) {
+func TestB18_SettingsThatBreakLimitsFailAtStartup(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	s.accept(envelopes("a", "", "a", 1))
 	id := func(msg *message.Message) string { return msg.UUID }
@@ -96,7 +96,7 @@ func TestSettingsThatBreakLimitsFailAtStartup(t *testing.T) {
 	}), "only one handler")
 }
 
-func TestLimitsHoldBehindAWrapperAndAServiceName(t *testing.T) {
+func TestB18_LimitsHoldBehindAWrapperAndAServiceName(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	h := routertest.New(t, router.Config{Inbox: s.inbox, Service: "shop", Retry: router.Retry{Tries: 5}})
 	h.Router.AddConsumerHandler(consumer, "any", hide(s.subscriber(s.inbox, throttle.Config{Total: throttle.Rule{Starts: 1}})), func(msg *message.Message) error {
