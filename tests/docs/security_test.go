@@ -27,7 +27,7 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 		files, err := fs.Glob(d.Migrations, "*.sql")
 		require.NoError(t, err)
 		var tables []string
-		for _, file := range files {
+		for _, file := range append(files, "optional/throttle.sql") {
 			script, err := fs.ReadFile(d.Migrations, file)
 			require.NoError(t, err)
 			for _, m := range creation.FindAllSubmatch(script, -1) {

@@ -50,6 +50,15 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	exec(grants(run(service, 0, "check")))
 	require.Regexp(t, `ok +operator controls`, run(service, 0, "check"))
 
+	require.NotContains(t, run(service, 0, "check"), "throttl")
+	run(owner, 0, "migrate throttle")
+	exec(grants(run(service, 0, "check")))
+	require.Regexp(t, `ok +throttling`, run(service, 0, "check"))
+	run(service, 0, "migrate throttle") // a repeated run needs no CREATE privilege
+	exec(`REVOKE ALL ON inbox_failures, inbox_stored_rates FROM <role>`)
+	exec(grants(run(service, 1, "check")))
+	require.Regexp(t, `ok +throttling`, run(service, 0, "check"))
+
 	_, err := db.Exec(sqlProducer, "orders", 1, 2)
 	require.NoError(t, err)
 	require.Contains(t, run(service, 0, "outbox pause Orders --yes"), `Did you mean "orders"?`)

@@ -108,6 +108,14 @@ func TestA14_CommandLine(t *testing.T) {
 	}
 	url := fmt.Sprintf("mysql://%s:hunter2@%s/%s", restricted.User, cfg.Addr, cfg.DBName)
 	require.Regexp(t, `ok +operator controls`, ok(url, "check"))
+	require.NotContains(t, ok(url, "check"), "throttl")
+	ok(dsn, "migrate", "throttle")
+	for _, table := range []string{"inbox_stored_throttles", "inbox_stored_rates"} {
+		grant := "GRANT SELECT, INSERT, UPDATE, DELETE ON `" + table + "` TO "
+		require.Contains(t, ok(url, "check"), grant)
+		exec(grant + user)
+	}
+	require.Regexp(t, `ok +throttling`, ok(url, "check"))
 	_, err = outboxstore.New(uow.New(uow.SQL(owner), dialect.MySQL)).AppendOwn(t.Context(),
 		outboxstore.Envelope{Topic: "invoices", Message: message.NewMessage("four", nil)},
 		outboxstore.Envelope{Topic: "orders", IdempotencyKey: "key", Message: message.NewMessage("five", nil)})

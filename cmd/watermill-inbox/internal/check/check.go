@@ -96,8 +96,8 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 	}
 	defer func() { _ = db.Close() }()
 	for _, step := range []func(context.Context, *database.DB) []Finding{
-		checkConnection, checkEngine, checkTransactions, checkVersion, checkPrivileges, checkStores, checkControls, checkWarnings, checkCharsets(app), checkCluster,
-		checkNotices, checkIndexes, checkPooler, Backlog(handlers),
+		checkConnection, checkEngine, checkTransactions, checkVersion, checkPrivileges, checkStores, checkControls, checkThrottling, checkWarnings,
+		checkCharsets(app), checkCluster, checkNotices, checkIndexes, checkPooler, Backlog(handlers),
 	} {
 		results := step(ctx, db)
 		found = append(found, results...)

@@ -94,11 +94,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		// MySQL does not tell a user without privileges whether a table exists.
 		remedy = "if the tables do not exist, run watermill-inbox migrate up as their owner; then run as a user with GRANT OPTION: "
 	case db.Dialect.Name == dialect.Postgres.Name:
-		needed := make([]privileges, len(tables))
-		for i, table := range tables {
-			needed[i] = privileges{table: table.name, needed: readWrite}
-		}
-		missing, err = missingPostgresPrivileges(ctx, db, needed)
+		missing, err = missingPostgresPrivileges(ctx, db, readWriteOn(tables))
 		remedy = "run as the table owner: "
 	}
 	switch {
@@ -135,8 +131,19 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 
 // controlGrants returns the statements that grant the privileges on the optional tables, except absent.
 func controlGrants(db *database.DB, absent []string) []string {
+	return readWriteGrants(db, controlTablesExcept(db.Dialect.Names(), absent))
+}
+
+func readWriteOn(tables []probedTable) []privileges {
+	needed := make([]privileges, len(tables))
+	for i, table := range tables {
+		needed[i] = privileges{table: table.name, needed: readWrite}
+	}
+	return needed
+}
+
+func readWriteGrants(db *database.DB, tables []probedTable) []string {
 	names := db.Dialect.Names()
-	tables := controlTablesExcept(names, absent)
 	if db.Dialect.Name == dialect.MySQL.Name {
 		return mysqlGrants(names, tables)
 	}
@@ -147,12 +154,15 @@ func controlGrants(db *database.DB, absent []string) []string {
 	return []string{"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(quoted, ", ") + " TO <role>"}
 }
 
-// withControlGrants joins statements into a script. It appends the grants on the tables of
-// migration 3, unless a table is known to be absent. They come last, so that the other statements
+// withControlGrants joins statements into a script. It appends the grants on the optional
+// tables, unless a table is known to be absent. They come last, so that the other statements
 // still take effect if they fail.
 func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
 	if absent, _ := absentControlTables(ctx, db); len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{}) {
 		statements = append(statements, controlGrants(db, absent)...)
+	}
+	if exists, _ := db.HasThrottleTables(ctx); exists {
+		statements = append(statements, readWriteGrants(db, throttleTables(db.Dialect.Names()))...)
 	}
 	return strings.Join(statements, "; ") + ";"
 }

@@ -25,6 +25,7 @@ query for "durability", "access" or "index" returns an error.
   - "engine": The server is CockroachDB, YugabyteDB, TiDB or Vitess, which are not supported.
   - "operator controls": Migration 3, 4, 6, 7 or 8 is not applied, or the role lacks a privilege on
     their tables. The remedy lists the GRANT statements.
+  - "throttling": The tables of "migrate throttle" exist, but the role lacks a privilege on them.
   - "durability": A crash can lose committed transactions.
   - "sequence": A sequence is behind the numbers in its table.
   - "encoding": The database encoding cannot store all Unicode characters.

@@ -1,4 +1,4 @@
-// Package migration implements the migrate command: up, status, print and down.
+// Package migration implements the migrate command: up, throttle, status, print and down.
 package migration
 
 import (
@@ -22,7 +22,7 @@ const heartbeatMigration = 6
 
 func Command(app *cli.App) *cobra.Command {
 	cmd := cli.Group("migrate", "Manage the database schema")
-	cmd.AddCommand(upCommand(app), statusCommand(app), printCommand(app), downCommand(app))
+	cmd.AddCommand(upCommand(app), throttleCommand(app), statusCommand(app), printCommand(app), downCommand(app))
 	return cmd
 }
 

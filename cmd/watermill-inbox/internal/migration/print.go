@@ -24,12 +24,19 @@ type printJSON struct {
 func printCommand(app *cli.App) *cobra.Command {
 	var name string
 	var after int
+	var throttle bool
 	cmd := &cobra.Command{
 		Use: "print", Short: "Print the migration SQL for use with another tool", Args: cli.NoArgs,
 		Long: `Print the migration SQL for use with another migration tool.
 
-This command does not connect to a database. It takes the SQL dialect from --dialect or --dsn.`,
+This command does not connect to a database. It takes the SQL dialect from --dialect or --dsn.
+
+On PostgreSQL, the SQL of --throttle blocks writes while it builds its indexes. For a large table,
+apply only its CREATE TABLE statements, then run the statements that "migrate status" prints.`,
 		RunE: func(*cobra.Command, []string) error {
+			if throttle && after != 0 {
+				return cli.Usagef("--throttle and --after cannot be combined; print each script separately")
+			}
 			d, err := resolveDialect(app, name)
 			if err != nil {
 				return err
@@ -39,12 +46,18 @@ This command does not connect to a database. It takes the SQL dialect from --dia
 				return cli.Usagef("%w", err)
 			}
 			text = migrationsAfter(text, after)
+			if throttle {
+				if text, err = throttleSQL(d.WithNames(app.Names)); err != nil {
+					return err
+				}
+			}
 			return app.Print(printJSON{Dialect: d.Name, Version: dialect.SchemaVersion, SQL: text},
 				func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
 	}
 	cmd.Flags().StringVar(&name, "dialect", "", "SQL dialect: postgres, mysql, mariadb or sqlite (default: inferred from --dsn)")
 	cmd.Flags().IntVar(&after, "after", 0, "print only the migrations after this number")
+	cmd.Flags().BoolVar(&throttle, "throttle", false, "print only the SQL of \"migrate throttle\"")
 	return cmd
 }
 

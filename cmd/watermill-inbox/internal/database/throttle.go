@@ -1,0 +1,26 @@
+package database
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+)
+
+// HasThrottleTables reports whether "migrate throttle" was applied. It needs no privileges on the
+// throttle tables.
+func (db *DB) HasThrottleTables(ctx context.Context) (exists bool, err error) {
+	names := db.Dialect.Names()
+	table := names.Stored + "_throttles"
+	switch db.Dialect.Name {
+	case dialect.Postgres.Name:
+		err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
+			WHERE c.relname = $1 AND (n.nspname = $2 OR $2 = '' AND pg_table_is_visible(c.oid)))`, table, names.Schema).Scan(&exists)
+	case dialect.MySQL.Name: // a user without privileges sees only the new indexes of inbox_stored
+		err = db.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.statistics
+			WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND (table_name = ? OR table_name = ? AND index_name = ?)`,
+			names.Schema, table, names.Stored, names.Stored+"_tenant_due").Scan(&exists)
+	default:
+		err = db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM sqlite_master WHERE name = ?`, table).Scan(&exists)
+	}
+	return exists, err
+}
