@@ -89,7 +89,7 @@ func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
 		}
 	}()
 	rule = g.cfg.PerTenant(tenant)
-	err = rule.validate()
+	err = rule.validate("Rule")
 	return rule, err == nil
 }
 

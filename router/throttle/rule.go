@@ -2,7 +2,6 @@ package throttle
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -26,18 +25,18 @@ type Rule struct {
 
 const maxPer = 366 * 24 * time.Hour
 
-func (r Rule) validate() error {
+func (r Rule) validate(name string) error {
 	switch {
 	case r.Running < 0:
-		return fmt.Errorf("Running is %d; use at least 1, or 0 for no limit", r.Running)
+		return fmt.Errorf("%s.Running is %d; use at least 1, or 0 for no limit", name, r.Running)
 	case r.Starts < 0:
-		return fmt.Errorf("Starts is %d; use at least 1, or 0 for no limit", r.Starts)
+		return fmt.Errorf("%s.Starts is %d; use at least 1, or 0 for no limit", name, r.Starts)
 	case r.Burst < 0:
-		return fmt.Errorf("Burst is %d; use at least 1, or 0 for the default", r.Burst)
+		return fmt.Errorf("%s.Burst is %d; use at least 1, or 0 for the default", name, r.Burst)
 	case r.Per != 0 && (r.Per < time.Millisecond || r.Per > maxPer):
-		return fmt.Errorf("Per is %s; use 1 millisecond to 366 days, such as time.Minute", r.Per)
+		return fmt.Errorf("%s.Per is %s; use 1 millisecond to 366 days, such as time.Minute", name, r.Per)
 	case r.Starts == 0 && (r.Per != 0 || r.Burst != 0):
-		return errors.New("Starts is 0, but Per or Burst is set; set Starts to at least 1, or remove both for no rate")
+		return fmt.Errorf("%s.Starts is 0, but Per or Burst is set; set Starts to at least 1, or remove both for no rate", name)
 	}
 	return nil
 }

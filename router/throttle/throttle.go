@@ -55,12 +55,9 @@ type Config struct {
 }
 
 func (c Config) validate() error {
-	var errs []error
+	errs := []error{c.Total.validate("throttle: Config.Total")}
 	if problem := rowformat.ConsumerProblem(c.Consumer); problem != "" {
 		errs = append(errs, errors.New("throttle: Config.Consumer "+problem))
-	}
-	if err := c.Total.validate(); err != nil {
-		errs = append(errs, fmt.Errorf("throttle: Config.Total.%w", err))
 	}
 	if c.Workers < 0 || c.Workers > maxWorkers {
 		errs = append(errs, fmt.Errorf("throttle: Config.Workers is %d; use 1 to %d, or 0 for the default", c.Workers, maxWorkers))
