@@ -23,6 +23,8 @@ type box struct {
 	marks  *optional.Feature
 	states *msgstate.Reader
 
+	throttles throttlesCache // used only for the inbox
+
 	// The statements that a dialect from an earlier release may lack.
 	hasOpenIndexed, hasDelayed, hasPreviews, hasNextTopic bool
 }
@@ -39,6 +41,7 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	return &box{
 		name: name, work: work, db: db,
 		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
+		throttles:      throttlesCache{feature: optional.New(work, "throttle_operator.sql")},
 		hasOpenIndexed: db.Has(name + "_open" + sqlrun.IndexedSuffix), hasDelayed: db.Has(name + "_delayed"),
 		hasPreviews: db.Has(name + "_previews"), hasNextTopic: db.Has(name + "_next_topic"),
 	}, nil

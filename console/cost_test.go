@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -130,6 +131,15 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 			_, err := db.Exec("DELETE FROM outbox_messages")
 			require.NoError(t, err)
 			leaveOpen("/inbox?state=retrying")
+			// With pending messages, the overview also checks for throttled consumers.
+			insert("outbox", 1500, "pending", on.later, "NULL")
+			_, err = db.Exec("UPDATE inbox_stored SET due_at = " + on.now + " WHERE message_id = 'accepted1'")
+			require.NoError(t, err)
+			leaveOpen("/")
+			_, err = db.Exec("DELETE FROM outbox_messages")
+			require.NoError(t, err)
+			require.NoError(t, migrate.Throttle(t.Context(), db, on.dialect))
+			leaveOpen("/", "/inbox?state=scheduled")
 		})
 	}
 }

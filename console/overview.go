@@ -46,6 +46,8 @@ type standing struct {
 
 	Cut bool // the scan of messages with an ordering key reached its limit
 
+	Throttle *throttle // nil unless pending messages wait for a limit
+
 	Failing, Dead number // from the failure groups, which are read less often
 }
 
@@ -71,6 +73,11 @@ func (c *console) overview(ctx context.Context) ([]standing, error) {
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {
 			found[b], err = b.consumers(ctx)
+			if err == nil {
+				if err := b.throttles.mark(ctx, found[b]); err != nil && ctx.Err() == nil {
+					logReadFailed.Log(c.cfg.Logger, err, nil) // the counts are still shown, with their backlog alerts
+				}
+			}
 		} else {
 			found[b] = make([]standing, 1)
 			err = b.read(ctx, "outbox_overview", []any{counted}, func(scan func(...any) error) error { return found[b][0].scan(scan) })

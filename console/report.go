@@ -29,7 +29,7 @@ type consumerRow struct {
 	Process  summary.Process
 	Activity activityRow
 	pauses   int64
-	backlog  time.Duration // like Oldest, without the messages that a pause holds
+	backlog  time.Duration // like Oldest, without the messages that a pause or limit holds
 
 	Unpublished unpublished // only for the outbox
 }
@@ -37,7 +37,7 @@ type consumerRow struct {
 // maxBacklog is the alert threshold in docs/operations/alerts.yml.
 const maxBacklog = time.Minute
 
-// Late reports whether a pending message that no pause holds has been due for too long.
+// Late reports whether a pending message that no pause or limit holds has been due for too long.
 func (r consumerRow) Late() bool { return r.backlog > maxBacklog }
 
 // Quiet reports whether the row has no known messages and needs no attention.
@@ -138,7 +138,9 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 		if s.Consumer == "" {
 			row.pauses = int64(len(r.pausedTopics.List))
 		} else if r.pausedConsumers.Of(s.Consumer) != nil {
-			row.pauses, row.backlog = 1, 0
+			row.pauses, row.backlog, row.Throttle = 1, 0, nil
+		} else if s.Throttle != nil {
+			row.backlog = 0
 		}
 		rows = append(rows, row)
 	}

@@ -74,6 +74,11 @@ func (r report) summary() []summary.Item {
 	add(summary.OldBacklog, consumerRow.Late, func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" })
 	add(summary.Retrying, func(row consumerRow) bool { return row.Failing.N > 0 }, func(t totals) string { return t.retrying.of("retrying message") })
 	add(summary.Paused, func(row consumerRow) bool { return row.pauses > 0 }, func(t totals) string { return t.pauses.of("pause") })
+	for _, row := range r.rows {
+		if row.Throttle != nil {
+			items = append(items, row.Throttle.item())
+		}
+	}
 
 	if lag := r.routers.purgeLag(); lag > maxPurgeLag {
 		items = append(items, summary.Item{Kind: summary.PurgeLag, Text: "The purge is " + short(lag) + " behind"})

@@ -24,6 +24,8 @@ type sqlOperator struct {
 	states                     *msgstate.Reader
 	routers                    *activity.Routers
 	erasing, forgetting, grace *optional.Feature
+
+	throttles *optional.Feature // needs the tables of package router/throttle
 }
 
 // operatorStatements holds the statements that differ between dialects; see dialect/statements.go.
@@ -43,6 +45,7 @@ func newSQLOperator(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, retries
 		db: db, dedup: dedup, queue: queue, retries: retries, retention: retention, facts: facts,
 		pauses: paused, states: msgstate.NewReader(work, optional.Inbox), routers: activity.NewRouters(work),
 		erasing: optional.New(work, "inbox_erase.sql"), forgetting: optional.New(work, "inbox_forget.sql"), grace: optional.New(work, "failures.sql"),
+		throttles: optional.New(work, "throttle_operator.sql"),
 	}
 	s.sql = operatorStatements{
 		listWaiting: db.Choose("list_postponed"), retryNow: db.Choose("retry_now"),

@@ -44,6 +44,8 @@ const erasePage = 600
 // work, and it is safe to call Erase again. An erasure by tenant reads all stored messages and
 // deduplication records. It cannot find a message that has no tenant; see [inbox.EraseResult.Unattributed].
 // An erasure by ID includes the "reused-" rows of that ID; see [Store.Find].
+// An erasure without an ID also removes the tenant from the tables of package router/throttle, if the
+// role can read them.
 //
 // A handler or dead hook can call Erase with its context. The transaction that finishes its message
 // then erases that message. Erase uses the transaction of ctx for other messages only if that
@@ -132,10 +134,15 @@ func (r *eraser) others(ctx context.Context) error {
 			return err
 		}
 	}
-	if r.erasure.DryRun || !r.op.sql.scanProcessed { // marks are not counted
+	if r.erasure.DryRun { // marks and rates are not counted
 		return nil
 	}
-	return r.markProcessed(ctx)
+	if r.op.sql.scanProcessed {
+		if err := r.markProcessed(ctx); err != nil {
+			return err
+		}
+	}
+	return r.eraseThrottles(ctx)
 }
 
 // eraseTx runs the statements of inbox_erase.sql and inbox_cancel.sql in one transaction.

@@ -32,6 +32,9 @@ groups:
           summary: Messages that {{ $labels.job }} publishes to {{ $labels.topic }} keep failing for an unknown reason.
           runbook: docs/operations/runbook.md#watermillinboxoutboxretrying
 
+      # A throttled consumer's backlog also raises this alert. Give that consumer a separate rule with the longest
+      # acceptable wait. Do not suppress the alert whenever watermill_inbox_stored_throttled_total increases,
+      # because hung handlers also exhaust the limits running and tenant_running.
       - alert: WatermillInboxAcceptedStuck
         expr: >-
           max by (job, router, consumer) (watermill_inbox_stored_oldest_age_seconds) > 60

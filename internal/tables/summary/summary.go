@@ -19,7 +19,8 @@ type Kind string
 //     consumers have expired.
 //   - PublishFailing: messages of an unpaused topic fail with errors that do not count as rejections.
 //   - TimingOut: deliveries of a consumer keep timing out before their handler starts.
-//   - OldBacklog: a pending message that no pause holds has been due for over a minute.
+//   - OldBacklog: a pending message that no pause or limit holds has been due for over a minute.
+//   - Throttled: an unpaused consumer has pending messages, and reached a limit in the last 30 seconds.
 //   - PurgeLag: a row has outlived its retention and Retention.Every by over an hour.
 //   - Incomplete: a query failed, the pauses are unavailable, or a read limit may hide failures.
 //   - UnknownProcess: a consumer's process is unknown, or no heartbeats are available.
@@ -31,6 +32,7 @@ const (
 	OldBacklog     Kind = "old_backlog"
 	Retrying       Kind = "retrying"
 	Paused         Kind = "paused"
+	Throttled      Kind = "throttled"
 	PurgeLag       Kind = "purge_lag"
 	Incomplete     Kind = "incomplete"
 	UnknownProcess Kind = "unknown_process"
@@ -44,6 +46,7 @@ type Item struct {
 	Outbox    bool     `json:"outbox,omitempty"`
 	Routers   []string `json:"routers,omitempty"`
 	Detail    string   `json:"detail,omitempty"` // the cause or the usual remedy
+	Limit     string   `json:"limit,omitempty"`  // only for Throttled
 }
 
 // Where names the first affected consumers or routers, and the outbox if it is affected.

@@ -33,6 +33,8 @@ type condition struct {
 	name    string
 	prepare func(f *fixture) // runs on the empty tables
 	fresh   bool             // the statistics are updated whenever the tables have grown
+
+	throttled bool // the database has the tables and indexes of migrate.Throttle
 }
 
 var conditions = []condition{
@@ -46,6 +48,12 @@ var conditions = []condition{
 		f.exec(f.analyze)
 	}},
 	{name: "fresh_statistics", prepare: func(*fixture) {}, fresh: true},
+	{name: "throttled_empty_statistics", throttled: true, prepare: func(f *fixture) {
+		f.growRates(1)
+		analyzeOneRow(f)
+		warmUp(f)
+	}},
+	{name: "throttled_fresh_statistics", throttled: true, prepare: func(*fixture) {}, fresh: true},
 }
 
 // analyzeOneRow takes statistics on almost empty tables. SQLite records none for an empty table.
@@ -88,9 +96,13 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 
 // measure grows the history, the backlog and the garbage in turn, and compares the costs at both sizes.
 func measure(f *fixture, c condition, r *report) {
+	if c.throttled {
+		f.migrateThrottle()
+	}
 	c.prepare(f)
 	grow := func(kinds []kind, size int) {
 		f.grow(kinds, size, neighbor, subject)
+		f.growRates(size)
 		if c.fresh {
 			f.exec(f.analyze)
 		}

@@ -21,7 +21,8 @@ import (
 
 // fixture is a database and the stores whose statements its meter measures.
 type fixture struct {
-	reverted bool // the schema is at migration 4
+	reverted  bool // the schema is at migration 4
+	throttled bool // see migrateThrottle
 
 	database
 	t      *testing.T

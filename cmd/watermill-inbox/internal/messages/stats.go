@@ -47,7 +47,7 @@ func StatsCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "stats", Short: "Show what needs attention, and count messages", Args: cli.NoArgs,
 		Long: `Print the summary of the console's overview: stopped consumers and forwarders, publish errors,
-timeouts, dead and retrying messages, old backlog, pauses and purge lag.
+timeouts, dead and retrying messages, old backlog, pauses, throttled consumers and purge lag.
 
 Then count the unfinished and dead messages in the outbox and for each inbox consumer. Counting stops
 early to keep the command fast, so a count of 10,000 or more is a lower bound.
@@ -80,7 +80,10 @@ The command uses no cache. In JSON output, each line of the summary has one of t
   - publish_failing: Outbox messages fail with errors that do not count as rejections.
   - timing_out: Three or more deliveries timed out before their handler, the last within 30 seconds.
   - dead, retrying, paused: There are such messages, or pauses.
-  - old_backlog: A pending message that no pause holds has been due for over a minute.
+  - old_backlog: A pending message that no pause holds has been due for over a minute, and its
+    consumer is not throttled.
+  - throttled: An unpaused consumer has pending messages, and reached a limit in the last 30 seconds.
+    The field limit is running, rate, tenant_running or tenant_rate.
   - purge_lag: A row has outlived its retention and Retention.Every by over an hour. This is
     measured every 5 minutes.
   - incomplete: A query failed or timed out, the pauses are unavailable, or a read limit may hide

@@ -1,0 +1,85 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+)
+
+// throttledFor is how long a consumer counts as throttled after it has reached a limit. While messages
+// wait, claims record the limit several times in this period.
+const throttledFor = 30 * time.Second
+
+// throttle is the limit of package router/throttle that a consumer last reached.
+type throttle struct {
+	consumer, limit string
+	sinceStart      *int64 // microseconds since a message last started; nil if none has
+}
+
+var limitNames = map[string]string{
+	"running": "the total concurrency limit", "tenant_running": "a tenant’s concurrency limit",
+	"rate": "the total rate limit", "tenant_rate": "a tenant’s rate limit",
+}
+
+// item returns the summary's line. Hung handlers also exhaust a concurrency limit, so it shows the last start.
+func (t *throttle) item() summary.Item {
+	item := summary.Item{
+		Kind: summary.Throttled, Text: "Throttled by " + cmp.Or(limitNames[t.limit], "a limit"), Consumers: []string{t.consumer}, Limit: t.limit,
+	}
+	if t.limit == "running" || t.limit == "tenant_running" {
+		item.Detail = "No message has started under this limit."
+		if t.sinceStart != nil {
+			item.Detail = "A message last started " + short(time.Duration(max(0, *t.sinceStart))*time.Microsecond) + " ago."
+		}
+	}
+	return item
+}
+
+// throttlesCache holds the limits that consumers have reached. It needs no lock, because the sampler reads
+// one overview at a time.
+type throttlesCache struct {
+	feature *optional.Feature
+	limited []throttle
+	expires time.Time
+}
+
+// mark sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
+// is pending.
+func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
+	if !slices.ContainsFunc(all, func(s standing) bool { return s.Waiting.N > 0 }) {
+		return nil
+	}
+	if !time.Now().Before(c.expires) {
+		switch c.limited, err = c.read(ctx); {
+		case errors.Is(err, errors.ErrUnsupported):
+			c.expires = time.Now().Add(missingFor)
+		case err != nil:
+			return err
+		default:
+			c.expires = time.Now().Add(throttledFor / 2)
+		}
+	}
+	for _, t := range c.limited {
+		if i := slices.IndexFunc(all, func(s standing) bool { return s.Consumer == t.consumer && s.Waiting.N > 0 }); i >= 0 {
+			all[i].Throttle = &t
+		}
+	}
+	return nil
+}
+
+// read checks the catalog first, because the server would log a query of a missing table.
+func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
+	if available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool]); !slices.Contains(available, true) {
+		return nil, cmp.Or(err, errors.ErrUnsupported)
+	}
+	return optional.Query(ctx, c.feature, "limited", []any{throttledFor.Microseconds()}, func(scan sqlrun.Scan) (t throttle, err error) {
+		err = scan(&t.consumer, &t.limit, &t.sinceStart)
+		return t, err
+	})
+}

@@ -1,0 +1,52 @@
+package inboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// eraseThrottles removes the tenant from the tables of package router/throttle, if they are available.
+// It must follow the erasure of the messages, because a claim of one would add the tenant again.
+func (r *eraser) eraseThrottles(ctx context.Context) error {
+	if err := r.op.throttles.Require(ctx); errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	consumers, err := optional.Query(ctx, r.op.throttles, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
+	if err != nil {
+		return err
+	}
+	for _, consumer := range consumers {
+		if r.erasure.Consumer != "" && r.erasure.Consumer != consumer {
+			continue
+		}
+		if err := r.eraseThrottle(ctx, consumer); r.isLocked(err) {
+			return fmt.Errorf("another transaction locks the limits of consumer %q; repeat the erasure: %w", consumer, inbox.ErrInFlight)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eraseThrottle uses one transaction per consumer, so that a lock wait blocks no other consumer. Like a
+// claim, it locks the consumer's row before the rate, which prevents a deadlock.
+func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
+	return r.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
+		return r.op.withLockWait(ctx, cancel, r.op.dedup.lockWait, func() error {
+			return r.op.throttles.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+				_, err := tx.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant)
+				if err == nil {
+					_, err = tx.Exec(ctx, "delete_rate", consumer, r.erasure.Tenant)
+				}
+				return err
+			})
+		})
+	}, eraseOption(r.erasure))
+}

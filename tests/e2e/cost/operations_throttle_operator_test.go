@@ -1,0 +1,43 @@
+package cost_test
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+)
+
+// migrateThrottle adds the tables and indexes of throttled consumers.
+func (f *fixture) migrateThrottle() {
+	check(migrate.Throttle(f.t.Context(), f.db, f.dialect))
+	f.throttled = true
+	if f.name != sqlite.name {
+		f.analyze += ", inbox_stored_throttles, inbox_stored_rates"
+	}
+	f.exec("INSERT INTO inbox_stored_throttles (consumer) VALUES (" + quote(subject.consumer) + "), (" + quote(neighbor.consumer) + ")")
+}
+
+// growRates gives each throttled consumer the unexpired rates of n tenants.
+func (f *fixture) growRates(n int) {
+	if from := f.filled["rate-"]; f.throttled && from < n {
+		f.exec(fmt.Sprintf(`INSERT INTO inbox_stored_rates (consumer, tenant_id, used, started_at, expires_at)
+			SELECT consumer, CONCAT('rate-', padded), 1, 1, 9000000000000000 FROM inbox_stored_throttles, numbers WHERE i > %d AND i <= %d`, from, n))
+		f.filled["rate-"] = n
+	}
+}
+
+// throttleOperatorOperations run their statements directly, because a reason exempts a tenant's erasure.
+var throttleOperatorOperations = []operation{
+	{"throttle: show and erase", func(ctx context.Context, f *fixture) {
+		f.statement(ctx, "throttle_operator.sql available")
+		if !f.throttled {
+			return
+		}
+		tenant := f.id()
+		f.exec("INSERT INTO inbox_stored_rates VALUES (" + quote(subject.consumer) + ", " + quote(tenant) + ", 1, 1, 1)")
+		f.statement(ctx, "throttle_operator.sql limited", 30_000_000)
+		f.statement(ctx, "throttle_operator.sql consumers_of_tenant", tenant)
+		f.statement(ctx, "throttle_operator.sql clear_last_tenant", subject.consumer, tenant)
+		f.statement(ctx, "throttle_operator.sql delete_rate", subject.consumer, tenant)
+	}},
+}
