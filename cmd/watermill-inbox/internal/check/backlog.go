@@ -46,7 +46,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 				found = append(found, warn(check, cause+", and is paused", "see watermill-inbox stats for the reason, and end the pause with watermill-inbox inbox resume"))
 			case b.Pending > 0 && b.Stalled > overdueAfter:
 				found = append(found, warn(check, fmt.Sprintf("%s; among all of the consumer's messages, the most overdue has been due for %s", cause, b.Stalled.Round(time.Second)),
-					remedy+", or look for a failed message that blocks an ordering key"))
+					remedy+", or look for a failed message that blocks an ordering key; watermill-inbox stats shows whether the consumer is only throttled"))
 			case b.Dead > 0:
 				found = append(found, warn(check, cause, "replay or discard the dead messages; to verify that a handler would receive them, list the deployed handlers with --handler"))
 			}
