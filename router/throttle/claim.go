@@ -113,7 +113,8 @@ func (c *claim) lease(ctx context.Context, state string, seqs []int64) ([]int64,
 		return nil, nil
 	}
 	r := c.request
-	return sqlrun.All(ctx, c.db, "lease", []any{c.queue, c.now, sqlrun.JSON(seqs), state, r.Owner, r.Receipt, c.now + r.Lease.Microseconds()},
+	owner := strings.TrimSuffix(r.Owner, rowformat.ClaimedSuffix) // a worker is free, so the lease also records the start
+	return sqlrun.All(ctx, c.db, "lease", []any{c.queue, c.now, sqlrun.JSON(seqs), state, owner, r.Receipt, c.now + r.Lease.Microseconds()},
 		func(scan sqlrun.Scan) (int64, error) { return r.Read(scan) })
 }
 

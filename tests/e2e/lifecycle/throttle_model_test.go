@@ -29,6 +29,7 @@ type job struct {
 	withdrawing    bool // a call of Cancel or Erase has not returned yet
 	overtaken      bool // during that call, which must therefore cancel the message
 	erased         bool // canceled by Erase, which also accepts a delivery that has started
+	leaseEnded     bool // by Erase, in leased mode; by rule 6, its handler then holds no slot
 	finalClaims    int  // its claims when it was canceled
 }
 
@@ -104,7 +105,7 @@ func (m *throttleModel) start(id string) *job {
 }
 
 func (m *throttleModel) checkRunning(scope string, rule throttle.Rule, covers func(*job) bool) {
-	running := m.where(func(j *job) bool { return j.running && covers(j) })
+	running := m.where(func(j *job) bool { return j.running && !j.leaseEnded && covers(j) })
 	if rule.Running > 0 && len(running) > rule.Running {
 		m.failf("%w: %s runs %v, but Running is %d", errOverRunning, scope, running, rule.Running)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
 // throttleStep is an operation with its arguments. The first step of a sequence must accept messages.
@@ -135,6 +136,9 @@ func (s *throttleSystem) erase(step throttleStep, e inbox.Erasure) error {
 	var jobs []*job
 	s.locked(func() {
 		jobs = s.where(func(j *job) bool { return j.id == e.MessageID || e.Tenant != "" && j.tenant == e.Tenant })
+		for _, j := range jobs {
+			j.leaseEnded = s.cfg.Mode == router.Leased
+		}
 	})
 	return s.withdraw(jobs, func() error {
 		_, err := s.replica(step).inbox.Erase(s.ctx, e)

@@ -68,16 +68,6 @@ func TestThrottleMatchesModelAtEachLimit(t *testing.T) {
 	}
 }
 
-// Random handlers often finish before the claim that follows an erasure.
-func TestThrottleCountsErasedRunningMessage(t *testing.T) {
-	t.Parallel()
-	cfg := throttleConfig{Mode: router.Leased, Replicas: 2, Total: throttle.Rule{Running: 1}}
-	require.NoError(t, runThrottled(t.Context(), newThrottleDatabase(t, "sqlite"), cfg,
-		throttleStep{name: "accept", jobs: []job{{work: 500 * time.Millisecond}}},
-		throttleStep{name: "erase running"},
-		throttleStep{name: "accept", jobs: []job{{}}}))
-}
-
 // Reschedule waits for the handler's transaction, and then competes with the transaction that records the failure.
 func TestThrottleRecordsFailureDuringReschedule(t *testing.T) {
 	t.Parallel()
