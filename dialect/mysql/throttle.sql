@@ -49,15 +49,21 @@ FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE {1} ORDER BY e.lan
 {anew CAST($1 AS BINARY) AS queue, 'accepted' AS state, CAST($3 AS BINARY) AS tenant}
     STRAIGHT_JOIN inbox_stored AS y FORCE INDEX ({1}) ON y.consumer >= a.queue AND y.consumer <= a.queue AND y.state = a.state {in_index_order y}
 
+-- Replaces {whole} in a step that uses skip_in. A multi-range read returns rows in the table's order, so
+-- the recursion would omit values. This part disables it on MariaDB, and the hint NO_MRR does so on MySQL.
+-- The final join of consumers_in would double the time of the step.
+-- part: without_mrr
+/*M! SET STATEMENT optimizer_switch = 'mrr=off', max_recursive_iterations = 100000000 FOR */
+
 -- name: leases
 SELECT seq, tenant_id, lease_owner, consumer = $1 AND lease_until < $2 FROM inbox_stored FORCE INDEX (inbox_stored_tenant_due)
 WHERE consumer IN ($1, {other_queue $1}) AND state = 'leased';
 
 -- name: tenants
-{whole} WITH RECURSIVE walk (tenant, n) AS (
+{without_mrr} WITH RECURSIVE walk (tenant, n) AS (
     SELECT (SELECT o.tenant_id {by_due} AND o.tenant_id >= $3 ORDER BY o.tenant_id LIMIT 1), 1
     UNION ALL
-    SELECT (SELECT y.tenant_id FROM {skip_in inbox_stored_tenant_due} AND y.tenant_id > walk.tenant LIMIT 1), n + 1
+    SELECT (SELECT /*+ NO_MRR(y) */ y.tenant_id FROM {skip_in inbox_stored_tenant_due} AND y.tenant_id > walk.tenant LIMIT 1), n + 1
     FROM walk WHERE tenant IS NOT NULL AND n < $4
 )
 {select_deep} tenant, (SELECT o.due_at {by_due} AND o.tenant_id = walk.tenant ORDER BY o.tenant_id, o.due_at LIMIT 1) <= $2
@@ -75,11 +81,12 @@ SELECT o.seq, {is_first} {by_due} AND o.tenant_id = $3 AND o.due_at <= $2 ORDER 
 -- part: by_key
 FROM inbox_stored AS o FORCE INDEX (inbox_stored_tenant_key) WHERE o.consumer = $1 AND o.state = 'accepted' AND o.tenant_id = $3
 
+-- The scan includes the empty ordering key if $5 is empty; see claim in parts.sql.
 -- name: heads
-{whole} WITH RECURSIVE walk (lane, n) AS (
-    SELECT (SELECT o.ordering_key {by_key} AND o.ordering_key > $5 ORDER BY o.ordering_key LIMIT 1), 1
+{without_mrr} WITH RECURSIVE walk (lane, n) AS (
+    SELECT (SELECT o.ordering_key {by_key} AND o.ordering_key >= CONCAT($5, IF(LENGTH($5) = 0, '', 0x00)) ORDER BY o.ordering_key LIMIT 1), 1
     UNION ALL
-    SELECT (SELECT y.ordering_key FROM {skip_in inbox_stored_tenant_key} AND y.tenant_id = a.tenant AND y.ordering_key > walk.lane LIMIT 1), n + 1
+    SELECT (SELECT /*+ NO_MRR(y) */ y.ordering_key FROM {skip_in inbox_stored_tenant_key} AND y.tenant_id = a.tenant AND y.ordering_key > walk.lane LIMIT 1), n + 1
     FROM walk WHERE lane IS NOT NULL AND n < $4
 )
 {select_deep} seq, ready, lane, n FROM (

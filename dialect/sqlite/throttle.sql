@@ -80,9 +80,10 @@ SELECT o.tenant_id, {is_first} FROM {by_time due_at <= ?2 ORDER BY due_at DESC, 
 -- name: oldest
 SELECT o.seq, {is_first} {by_due} AND o.tenant_id = ?3 AND o.due_at <= ?2 ORDER BY o.due_at, o.seq LIMIT +?4;
 
+-- Another program may write an empty ordering key, so the scan includes it if ?5 is empty.
 -- name: heads
 WITH RECURSIVE walk(key, n) AS (
-    SELECT ?5, 0
+    SELECT (SELECT min(o.ordering_key) {by_key} AND o.ordering_key >= iif(?5 = '', '', ?5 || char(0))), 1
     UNION ALL
     SELECT (SELECT min(o.ordering_key) {by_key} AND o.ordering_key > walk.key), n + 1 FROM walk WHERE key IS NOT NULL AND n < ?4
 )
@@ -91,7 +92,7 @@ SELECT seq, ready, key, n FROM (
                    ORDER BY o.due_at, o.seq LIMIT +?4)
     UNION ALL
     SELECT o.seq, o.state = 'accepted' AND o.tenant_id = ?3 AND o.due_at <= ?2 AND {is_first}, w.key, w.n, o.due_at
-    FROM walk AS w CROSS JOIN inbox_stored AS o ON {seq o} = (SELECT e.seq {head e.consumer = ?1 AND e.ordering_key = w.key}) WHERE w.n > 0)
+    FROM walk AS w CROSS JOIN inbox_stored AS o ON {seq o} = (SELECT e.seq {head e.consumer = ?1 AND e.ordering_key = w.key}))
 ORDER BY due_at, seq;
 
 -- name: lease
