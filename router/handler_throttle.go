@@ -46,7 +46,7 @@ func (p *plan) validateThrottled(v *pipeline.Problems) {
 // checkThrottledName fails if a throttled consumer has a second handler, which would ignore the limits.
 func (p *plan) checkThrottledName(other *plan) error {
 	if consumer := cmp.Or(p.spec.throttled, other.spec.throttled); consumer != "" && p.name == other.name {
-		return fmt.Errorf("router: the handlers %q and %q both use the throttled consumer %q, which can have only one handler; give the other handler, such as the intake, another consumer name",
+		return fmt.Errorf("router: the handlers %q and %q both use the throttled consumer %q, which can have only one handler; use different names for an intake and its target, and one handler for all messages that share a limit",
 			other.spec.name, p.spec.name, consumer)
 	}
 	return nil

@@ -19,6 +19,7 @@ import (
 //   - stored_messages reports whether the handler receives retries, replays and accepted messages.
 //   - on_failure is a [strategy].
 //   - isolation appears only if it is not the default.
+//   - throttled appears only for a subscriber of package throttle.
 //   - ordering is ordered, by_key, unordered or unknown. Package rabbitmq reports by_key regardless
 //     of Ordered, but uses the strategy of an unordered subscriber unless Ordered is on.
 //   - ordering_key and on_dead report whether OrderingKey and a dead hook are set.
@@ -46,6 +47,9 @@ func (p *plan) logFields() watermill.LogFields {
 		"ordering": string(p.ordering), "ordering_reason": p.reasons.ordering, "ordering_key": p.spec.cfg.OrderingKey != nil,
 		"on_failure": string(p.onFailure), "on_failure_reason": p.reasons.onFailure,
 		"tries": cmp.Or(p.retry.Tries, pipeline.DefaultTries), "max_attempts": attempts, "backoff": "none",
+	}
+	if p.spec.throttled != "" {
+		fields["throttled"] = true
 	}
 	if p.isolation != 0 {
 		fields["isolation"] = p.isolation.String()

@@ -85,3 +85,6 @@ func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
 func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 	return engine.Explain(ctx, a.work.dialect, a.work.readText, err)
 }
+
+// WaitsForPool reports whether a handler of the consumer is waiting for the pool's limit on transactions.
+func (a internalAPI) WaitsForPool(consumer string) bool { return a.work.gate.Waits(consumer) }

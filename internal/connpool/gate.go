@@ -212,3 +212,13 @@ func (g *Gate) parentsOf(r *Request) (parents []*Request) {
 	}
 	return parents
 }
+
+// Waits reports whether a request of the consumer is waiting for a slot. g may be nil.
+func (g *Gate) Waits(consumer string) bool {
+	if g == nil {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.shares.queues[consumer] != nil
+}

@@ -58,6 +58,7 @@ func (c *claim) run(ctx context.Context) error {
 		return err
 	}
 	c.outcome = outcomeOf(s)
+	c.productive = c.total.started > 0 || c.productive && !s.endsCycle()
 	return c.save(ctx, stored)
 }
 

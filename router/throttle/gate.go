@@ -5,11 +5,14 @@ import (
 	"database/sql"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
@@ -22,9 +25,11 @@ type gate struct {
 	cfg    Config
 	queue  string
 	db     *sqlrun.Runner
-	bounds bounds
+	budget budget
 	logger watermill.LoggerAdapter
 	count  func(ctx context.Context, limit string)
+
+	slotWaiters *atomic.Int32 // shared by both gates; see shareSlots
 
 	// No limit depends on the remaining fields, so they may differ between replicas.
 	pace       storage.Pace
@@ -33,6 +38,7 @@ type gate struct {
 	recent     []string             // the tenants that started last, oldest first
 	keyCursors map[string]keyCursor // by tenant
 	logged     map[string]bool      // the tenants whose rule has failed since the last cleanup
+	productive bool                 // a message has started since a search last wrapped around
 	cleanAt    time.Time
 }
 
@@ -43,6 +49,10 @@ const (
 
 // Claim implements [storage.Gate].
 func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, error) {
+	if backend.Of(g.db.Work()).WaitsForPool(g.cfg.Consumer) { // further messages would wait too, and then start together
+		g.pace = storage.Pace{Latest: time.Now().Add(claimGap)}
+		return nil, nil
+	}
 	var c *claim
 	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
 		c = &claim{gate: g, request: request, total: usage{rule: g.cfg.Total}, tenants: map[string]*tenant{}, expired: map[int64]bool{}}
@@ -65,7 +75,24 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		step.Refills(g.queue, c.outcome.refill)
 	}
 	g.pace, g.startedAt = c.outcome.pace(c.lockedAt, time.Now()), c.row.startedAt
+	g.shareSlots(c.outcome.reached[totalRunning] || c.outcome.reached[tenantRunning])
 	return c.leased, nil
+}
+
+// shareSlots records whether the gate waits for a slot. While both gates do, they claim at random times.
+// The queue whose delivery has freed a slot would otherwise always take it again.
+func (g *gate) shareSlots(waits bool) {
+	const both = 0b11
+	bit := int32(0b01)
+	if g.isMain() {
+		bit = 0b10
+	}
+	if !waits {
+		g.slotWaiters.And(^bit)
+	} else if g.slotWaiters.Or(bit)|bit == both {
+		at := time.Now().Add(rand.N(2 * claimGap))
+		g.pace = storage.Pace{Earliest: at, Latest: at}
+	}
 }
 
 // Pace implements [storage.Gate].
@@ -95,8 +122,12 @@ func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
 
 // remember makes a tenant the most recent.
 func (g *gate) remember(tenant string) {
-	g.recent = append(slices.DeleteFunc(g.recent, func(name string) bool { return name == tenant }), tenant)
-	g.recent = g.recent[max(0, len(g.recent)-shortcuts):]
+	g.forget(tenant)
+	g.recent = append(g.recent[max(0, len(g.recent)+1-maxRecent):], tenant)
+}
+
+func (g *gate) forget(tenant string) {
+	g.recent = slices.DeleteFunc(g.recent, func(name string) bool { return name == tenant })
 }
 
 // clean deletes the state of inactive tenants, about once a minute. now is the time of the rates.

@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,18 +10,20 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Intake returns a handler that stores a broker's messages for a throttled consumer. Give the handler
-// another name than that consumer.
+// Intake returns a handler that stores a broker's messages for a throttled consumer. The two need
+// different consumer names. If the intake replaces an existing handler, it must keep that handler's name.
 //
 // The envelope has a copy of the message, with the ID, tenant and idempotency key by which the router has
 // deduplicated it. describe, which may be nil, can change the envelope. Its error fails the delivery. If it
-// changes the tenant but not the idempotency key, that key is removed, because the tenant scopes it.
+// changes the tenant but not the idempotency key, that key is removed, because the tenant scopes it. Only
+// the intake then deduplicates by the key.
 //
 // Messages keep their order only if describe sets an ordering key, and the handler's subscriber delivers
 // that key in order.
@@ -33,7 +36,8 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 			return fmt.Errorf("throttle: the intake handler and its target are both the consumer %q; give the handler another consumer name", consumer)
 		}
 		ctx := msg.Context()
-		e := outboxstore.Envelope{Topic: message.SubscribeTopicFromCtx(ctx), Message: msg.CopyWithContext(), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey}
+		e := outboxstore.FromMessage(message.SubscribeTopicFromCtx(ctx), msg) // an accepted message keeps its ordering key
+		e.Message, e.Tenant, e.IdempotencyKey = msg.CopyWithContext(), key.Tenant, key.IdempotencyKey
 		e.Message.UUID = key.MessageID
 		if describe != nil {
 			if err := describe(&e); err != nil {
@@ -58,15 +62,42 @@ func keyOf(msg *message.Message) inbox.Key {
 }
 
 func accept(ctx context.Context, store inboxstore.Acceptor, e inboxstore.Envelope) error {
-	results, err := store.Accept(ctx, e)
-	if errors.Is(err, uow.ErrNoTransaction) { // leased mode
-		results, err = store.AcceptOwn(ctx, e)
+	insert := store.Accept
+	if !optional.InTransaction(ctx, store.UnitOfWork()) { // leased mode
+		insert = store.AcceptOwn
+	}
+	results, err := insert(ctx, e)
+	if err == nil && results[0].Seq == 0 { // a duplicate of a message that is not stored
+		if err = requireNotRunning(ctx, store, e); err == nil {
+			results, err = insert(ctx, e) // its lease may have ended in the meantime
+		}
 	}
 	switch {
 	case errors.Is(err, outboxstore.ErrInvalid):
 		return middleware.Permanent(err)
 	case err == nil && results[0].Conflict && results[0].Envelope.Message.UUID == e.Message.UUID:
 		return middleware.Permanent(fmt.Errorf("throttle: %w: consumer %q, ID %q", outboxstore.ErrConflict, e.Consumer, e.Message.UUID))
+	}
+	return err
+}
+
+// requireNotRunning returns [inbox.ErrInFlight] if the consumer has leased the message directly from a
+// broker. That delivery may have crashed, so an ack would lose the message.
+func requireNotRunning(ctx context.Context, store inboxstore.Acceptor, e inboxstore.Envelope) error {
+	dedup, ok := unwrap.As[middleware.InboxStore](store)
+	if !ok {
+		return errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
+	}
+	rollBack := errors.New("roll back")
+	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
+		outcome, err := dedup.TryBegin(ctx, inbox.Key{Consumer: e.Consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
+		if err == nil && outcome == inbox.InFlight {
+			return fmt.Errorf("throttle: consumer %q has a lease on the message: %w", e.Consumer, inbox.ErrInFlight)
+		}
+		return cmp.Or(err, rollBack)
+	})
+	if errors.Is(err, rollBack) {
+		return nil
 	}
 	return err
 }

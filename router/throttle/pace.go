@@ -68,6 +68,8 @@ func outcomeOf(s *search) (o outcome) {
 	case waiting && s.total.slots() == 0:
 		o = outcome{reached: o.reached, onFinish: true}
 		o.reached[totalRunning] = true
+	case s.total.started == 0 && !s.productive && s.endsCycle():
+		o.resume = takeover
 	case s.room() > 0:
 		o.resume = claimGap + time.Duration(s.misses)*missDelay
 	}

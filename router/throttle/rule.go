@@ -46,7 +46,7 @@ func (r Rule) perSecond() float64 { return float64(r.Starts) / cmp.Or(r.Per, tim
 func (r Rule) burst() float64 { return cmp.Or(float64(r.Burst), 1+r.perSecond()/10) }
 
 // usage is the part of a rule that the consumer, or a tenant, uses at the time of a claim. Its rate is a
-// token bucket. The bucket counts starts instead of time, so that a changed rule applies at once.
+// token bucket. The bucket counts starts instead of time, so that a changed rule applies immediately.
 type usage struct {
 	rule    Rule
 	running int     // leased rows

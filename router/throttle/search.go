@@ -5,28 +5,27 @@ import (
 	"context"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// bounds limits the work of a search. The next claim continues where it has stopped.
-type bounds struct {
+// budget limits the work of a search. The next claim continues where it has stopped.
+type budget struct {
 	tenants int // listed by one statement
 	keys    int // of one tenant
 	misses  int // tenants whose rows were read without finding any that can start
 }
 
 var (
-	defaultBounds = bounds{tenants: 128, keys: 64, misses: 16}
-	noBounds      = bounds{tenants: math.MaxInt32, keys: math.MaxInt32, misses: math.MaxInt32}
+	defaultBudget   = budget{tenants: 128, keys: 64, misses: 16}
+	unlimitedBudget = budget{tenants: math.MaxInt32, keys: math.MaxInt32, misses: math.MaxInt32}
 )
 
 const (
-	maxStarts      = 64 // per claim
-	spareRows      = 16 // read beyond the wanted rows, because some may be blocked or locked
-	shortcuts      = 8  // tenants of each kind; see [search]
-	keepKeyCursors = 24 * time.Hour
+	maxStarts = 64 // per claim
+	spareRows = 16 // read beyond the wanted rows, because some may be blocked or locked
+	maxNewest = 8  // see [search]
+	maxRecent = 32
 )
 
 // tenant is a tenant during one claim.
@@ -34,16 +33,11 @@ type tenant struct {
 	usage
 	name    string
 	listed  bool
+	passed  bool    // it has had its turn
 	waiting bool    // it has a valid rule, and may have a message that can start
 	read    bool    // rows is set
 	rows    []int64 // the rows that can start, oldest first
 	more    bool    // it may have other such rows
-}
-
-// keyCursor is the ordering key after which the search for a tenant's unblocked keys continues.
-type keyCursor struct {
-	after string
-	moved time.Time
 }
 
 // search finds and leases the messages of a claim. Tenants take turns in the order of their names, one
@@ -55,11 +49,14 @@ type search struct {
 	*claim
 	turn *string // the tenant that had the last turn
 
-	next      []*tenant // in the order of their turns
-	shortcuts []*tenant
-	misses    int
-	partial   bool // the search has not seen all tenants
-	picked    []pick
+	next        []*tenant // in the order of their turns
+	shortcuts   []*tenant
+	lastStarted string
+	misses      int
+	partial     bool      // the search has not seen all tenants
+	wrapped     bool      // it has passed the last tenant
+	keys        keyCursor // the cursor that has read the most pages
+	picked      []pick
 }
 
 type pick struct {
@@ -77,6 +74,7 @@ func (s *search) run(ctx context.Context) error {
 	if err := s.readRates(ctx, slices.Concat(s.next, s.shortcuts)); err != nil {
 		return err
 	}
+	defer s.moveTurn()
 	for range spareRows { // another transaction may have locked or changed a picked row
 		if err := s.takeTurns(ctx); err != nil {
 			return err
@@ -95,7 +93,7 @@ type entry struct {
 }
 
 func (s *search) entries(ctx context.Context, statement string, args ...any) ([]entry, error) {
-	return sqlrun.All(ctx, s.db, statement, slices.Concat([]any{s.queue, s.now}, args, []any{s.bounds.tenants}), func(scan sqlrun.Scan) (e entry, err error) {
+	return sqlrun.All(ctx, s.db, statement, slices.Concat([]any{s.queue, s.now}, args, []any{s.budget.tenants}), func(scan sqlrun.Scan) (e entry, err error) {
 		err = scan(&e.name, &e.ready)
 		return e, err
 	})
@@ -104,17 +102,17 @@ func (s *search) entries(ctx context.Context, statement string, args ...any) ([]
 // listTenants sets next and shortcuts.
 func (s *search) listTenants(ctx context.Context) error {
 	first, err := s.entries(ctx, "tenants", "")
-	if err != nil || len(first) < s.bounds.tenants {
+	if err != nil || len(first) < s.budget.tenants {
 		s.listAll(first)
 		return err
 	}
 	newest, err := s.entries(ctx, "newest")
-	if err != nil || len(newest) < s.bounds.tenants { // these are all due rows
+	if err != nil || len(newest) < s.budget.tenants { // these are all due rows
 		s.listAll(newest)
 		return err
 	}
 	page, err := s.entries(ctx, "tenants", *s.turn)
-	page = append(page, first...)[:s.bounds.tenants]
+	page = append(page, first...)[:s.budget.tenants]
 	if page[0].name == *s.turn {
 		page = page[1:]
 	}
@@ -122,7 +120,7 @@ func (s *search) listTenants(ctx context.Context) error {
 		s.next = s.add(s.next, e)
 	}
 	for _, e := range newest {
-		if e.ready && len(s.shortcuts) < shortcuts && !slices.Contains(s.recent, e.name) {
+		if e.ready && len(s.shortcuts) < maxNewest && !slices.Contains(s.recent, e.name) {
 			s.shortcuts = s.add(s.shortcuts, e)
 		}
 	}
@@ -158,99 +156,63 @@ func (s *search) add(list []*tenant, e entry) []*tenant {
 
 // takeTurns picks one row of each tenant, round after round, until the claim has no room.
 func (s *search) takeTurns(ctx context.Context) error {
-	for round, all := 0, slices.Concat(s.next, s.shortcuts); ; round++ {
-		before, skipped := len(s.picked), false
+	all := slices.Concat(s.next, s.shortcuts)
+	for before := -1; len(s.picked) > before; {
+		before = len(s.picked)
 		for i, t := range all {
 			if s.room() == 0 {
 				return nil
 			}
-			inTurn := i < len(s.next)
-			if inTurn && !t.read && s.misses >= s.bounds.misses && !slices.Contains(s.recent, t.name) {
-				if !skipped && round == 0 && i > 0 {
-					*s.turn = all[i-1].name
-				}
-				skipped, s.partial = true, true
-				continue
-			}
-			picked, err := s.pick(ctx, t)
-			if err != nil {
+			if i < len(s.next) && !t.passed && s.misses >= s.budget.misses && !slices.Contains(s.recent, t.name) {
+				s.partial = true
+			} else if err := s.pick(ctx, t); err != nil {
 				return err
 			}
-			// A partial search moves on to other tenants. A complete search resumes after its last start.
-			if inTurn && !skipped && (s.partial && round == 0 || !s.partial && picked) {
-				*s.turn = t.name
-			}
 		}
-		if len(s.picked) == before {
-			return nil
+	}
+	return nil
+}
+
+// moveTurn chooses where the next search begins. A complete search resumes after its last start. A
+// partial search resumes at the first tenant that it has not passed.
+func (s *search) moveTurn() {
+	if s.wrapped = !s.partial; !s.partial {
+		if s.total.started > 0 {
+			*s.turn = s.lastStarted
 		}
+		return
+	}
+	for _, t := range s.next {
+		if !t.passed {
+			return
+		}
+		s.wrapped, *s.turn = s.wrapped || t.name <= *s.turn, t.name
 	}
 }
 
+// endsCycle reports whether the search has reached the last tenant and the last ordering key.
+func (s *search) endsCycle() bool { return s.wrapped && s.keys.next == "" }
+
 // pick picks a tenant's next row, if its rule allows that.
-func (s *search) pick(ctx context.Context, t *tenant) (picked bool, err error) {
-	if !t.waiting || t.room() == 0 {
-		return false, nil
+func (s *search) pick(ctx context.Context, t *tenant) error {
+	if t.passed = true; !t.waiting || t.room() == 0 {
+		return nil
 	}
 	if !t.read {
 		if err := s.readRows(ctx, t); err != nil {
-			return false, err
+			return err
 		}
 		if t.read = true; len(t.rows) == 0 {
 			s.misses++
 		}
 	}
-	if picked = len(t.rows) > 0; picked {
+	if len(t.rows) > 0 {
 		s.picked, t.rows = append(s.picked, pick{t, t.rows[0]}), t.rows[1:]
 		t.add(1)
 		s.total.add(1)
 	}
 	t.waiting = len(t.rows) > 0 || t.more
-	return picked, nil
-}
-
-func (s *search) readRows(ctx context.Context, t *tenant) error {
-	want, found := min(t.room(), s.room()), 0
-	err := s.db.Each(ctx, "oldest", []any{s.queue, s.now, t.name, want + spareRows}, func(scan sqlrun.Scan) error {
-		var seq int64
-		var ready bool
-		err := scan(&seq, &ready)
-		if found++; ready {
-			t.rows = append(t.rows, seq)
-		}
-		return err
-	})
-	if t.more = found == want+spareRows; err != nil || !t.more || len(t.rows) >= want {
-		return err
-	}
-	return s.readKeys(ctx, t)
-}
-
-// readKeys finds rows behind a tenant's blocked rows. It skips from one ordering key to the next.
-func (s *search) readKeys(ctx context.Context, t *tenant) error {
-	after, next, keyless := s.keyCursors[t.name].after, "", 0
-	err := s.db.Each(ctx, "heads", []any{s.queue, s.now, t.name, s.bounds.keys, after}, func(scan sqlrun.Scan) error {
-		var seq int64
-		var ready bool
-		var key string
-		var position int
-		err := scan(&seq, &ready, &key, &position)
-		if ready && !slices.Contains(t.rows, seq) {
-			t.rows = append(t.rows, seq)
-		}
-		switch position {
-		case 0:
-			keyless++
-		case s.bounds.keys:
-			next = key
-		}
-		return err
-	})
-	if delete(s.keyCursors, t.name); next != "" {
-		s.keyCursors[t.name] = keyCursor{next, time.Now()}
-	}
-	t.more = after != "" || next != "" || keyless == s.bounds.keys
-	return err
+	return nil
 }
 
 // leasePicked leases the picked rows, and reports whether it got all of them.
@@ -263,6 +225,7 @@ func (s *search) leasePicked(ctx context.Context) (all bool, err error) {
 	for _, p := range s.picked {
 		if slices.Contains(leased, p.seq) {
 			s.leased = append(s.leased, p.seq)
+			s.lastStarted = p.tenant.name
 			s.remember(p.tenant.name)
 		} else {
 			p.tenant.add(-1)

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -46,7 +47,7 @@ type Config struct {
 	// It is called often, while the claims of all replicas wait. It must be safe for concurrent use, and
 	// must not block or query the database.
 	//
-	// By default, tenants take turns without limits of their own.
+	// By default, tenants take turns without separate limits.
 	PerTenant func(tenant string) Rule
 	// Workers limits the messages that run in one replica, from 1 to 10,000.
 	//
@@ -57,7 +58,7 @@ type Config struct {
 func (c Config) validate() error {
 	errs := []error{c.Total.validate("throttle: Config.Total")}
 	if problem := rowformat.ConsumerProblem(c.Consumer); problem != "" {
-		errs = append(errs, errors.New("throttle: Config.Consumer "+problem))
+		errs = append(errs, errors.New("throttle: Config.Consumer "+problem+"; set it to the consumer of the accepted messages"))
 	}
 	if c.Workers < 0 || c.Workers > maxWorkers {
 		errs = append(errs, fmt.Errorf("throttle: Config.Workers is %d; use 1 to %d, or 0 for the default", c.Workers, maxWorkers))
@@ -107,14 +108,15 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	}
 	settings := router.Accepted
 	settings.Workers, settings.Batch, settings.BatchBytes = s.cfg.Workers, s.cfg.Workers, math.MaxInt64
-	search := defaultBounds
+	search := defaultBudget
 	if testhook.In[testhook.Driver](ctx) != nil { // routertest runs one message at a time, and does not repeat an empty claim
-		settings.Batch, search = 1, noBounds
+		settings.Batch, search = 1, unlimitedBudget
 	}
+	var slotWaiters atomic.Int32
 	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
 	return backend.Of(s.Subscriber.(*inboxstore.Subscriber)).SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, func(queue string) storage.Gate {
 		return &gate{
-			cfg: s.cfg, queue: queue, db: s.db, bounds: search, logger: settings.Logger, count: count,
+			cfg: s.cfg, queue: queue, db: s.db, budget: search, logger: settings.Logger, count: count, slotWaiters: &slotWaiters,
 			keyCursors: map[string]keyCursor{}, logged: map[string]bool{},
 		}
 	})

@@ -8,7 +8,7 @@ import (
 // A Gate replaces the claims of one SQL inbox queue in one subscription. It decides which rows are leased,
 // and when. Package router/throttle implements it. Its methods are not called concurrently.
 type Gate interface {
-	// Claim leases rows in a transaction of its own, and returns their sequence numbers.
+	// Claim leases rows in a separate transaction, and returns their sequence numbers.
 	Claim(ctx context.Context, claim GateClaim) (seqs []int64, err error)
 	// Pace returns the timing of the claim that follows the last successful claim.
 	Pace() Pace

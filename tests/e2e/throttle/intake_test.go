@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"bytes"
+	"context"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
@@ -64,4 +66,33 @@ func TestB18_IntakeRetainsMessagesThatItCannotAccept(t *testing.T) {
 	require.ErrorIs(t, h.Deliver("orders", message.NewMessage("a0", []byte("other"))), outboxstore.ErrConflict)
 	require.ErrorIs(t, h.Deliver("orders", message.NewMessage("b", bytes.Repeat([]byte("x"), 300))), outboxstore.ErrInvalid)
 	require.Len(t, h.Dead(), 2)
+}
+
+func TestB18_IntakeThatKeepsItsNameDeduplicatesEarlierKeys(t *testing.T) {
+	s := newSite(t, dialect.SQLite)
+	s.exec("INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('existing', 'before', 'x')")
+	h := s.harness(oneAtATime, s.record)
+	h.Router.AddConsumerHandler("existing", "orders", router.Configure(h.Subscriber, byMetadata(router.SubscriberConfig{})),
+		throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error { e.Tenant = "a"; return nil }))
+	require.NoError(t, h.Deliver("orders", order("1", "", "x"), order("2", "", "y")))
+	accepted := envelopes("", "k", "accepted", 1)
+	accepted[0].Consumer = "existing"
+	s.accept(accepted)
+	require.NoError(t, h.Advance(0))
+	require.Equal(t, []string{"2", "accepted0"}, s.started())
+	require.Equal(t, 1, s.count("shop_stored WHERE consumer = 'charge' AND ordering_key = 'k'"))
+}
+
+func TestB18_IntakeKeepsAMessageThatACrashedReplicaHasLeased(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		require.NoError(t, s.inbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+			_, _, err := s.inbox.TakeLease(ctx, inbox.Key{Consumer: consumer, MessageID: "1"}, time.Hour)
+			return err
+		}))
+		intake, msg := throttle.Intake(s.inbox, consumer, nil), message.NewMessage("1", nil)
+		require.ErrorIs(t, intake(msg), inbox.ErrInFlight)
+		s.exec("UPDATE inbox_messages SET lease_until = recorded_at")
+		s.await(func() bool { return intake(msg) == nil })
+		require.Equal(t, 1, s.count("shop_stored"))
+	})
 }

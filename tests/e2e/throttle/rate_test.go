@@ -44,7 +44,7 @@ func TestB18_TenantRateSavesOnlyItsBurst(t *testing.T) {
 	})
 }
 
-func TestB18_ChangedRuleAppliesAtOnce(t *testing.T) {
+func TestB18_ChangedRuleAppliesImmediately(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	rule := throttle.Rule{Starts: 1, Per: time.Hour, Burst: 5}
 	h := s.harness(throttle.Config{PerTenant: func(string) throttle.Rule { return rule }}, s.record)

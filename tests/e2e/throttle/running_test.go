@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
@@ -85,4 +87,35 @@ func TestB18_FrozenClaimDoesNotBlockPostgres(t *testing.T) {
 	<-frozen
 	s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
 	require.Equal(t, []string{"a0"}, s.awaitStarts(1))
+}
+
+func TestB18_RetryQueueSharesTheSlots(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, dialect.SQLite)
+	s.accept(envelopes("a", "", "new", 100))
+	for _, e := range envelopes("", "", "old", 100) {
+		_, _, err := s.inbox.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: consumer, MessageID: e.Message.UUID}, UUID: e.Message.UUID, Error: "down"},
+			func(int) time.Duration { return time.Millisecond })
+		require.NoError(t, err)
+	}
+	s.replica(router.Config{}, router.Leased, oneAtATime, func(msg *message.Message) error {
+		time.Sleep(10 * time.Millisecond)
+		return s.record(msg)
+	})
+	s.await(func() bool { return slices.Contains(s.started(), "old5") && slices.Contains(s.started(), "new5") })
+	require.Less(t, len(s.started()), 100)
+}
+
+func TestB18_NoClaimsPileUpBehindAFullPool(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, dialect.Postgres)
+	s.db.SetMaxOpenConns(3)
+	handler, release := s.holding()
+	s.accept(envelopes("a", "", "a", 16))
+	s.replica(router.Config{}, router.Transactional, throttle.Config{Total: throttle.Rule{Starts: 8, Burst: 1}}, handler)
+	s.awaitStarts(2)
+	time.Sleep(1500 * time.Millisecond) // the rate allows 12 more claims
+	require.Less(t, s.count("shop_stored WHERE attempt > 0"), 10)
+	release()
+	s.awaitStarts(16)
 }

@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,4 +95,23 @@ func TestB18_DueTimeAsText(t *testing.T) {
 	s.exec("UPDATE shop_stored SET due_at = datetime('now')")
 	s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
 	require.Equal(t, []string{"a0", "b0"}, s.awaitStarts(2))
+}
+
+func TestB18_ActiveKeyDoesNotWaitForBlockedKeys(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, dialect.SQLite)
+	var all []inboxstore.Envelope
+	for i := range 1000 { // 16 pages
+		all = append(all, blocked("a", fixture.ID(i), 1)...)
+	}
+	s.accept(all, envelopes("a", "z", "z", 20))
+	var claims atomic.Int64
+	s.replica(router.Config{}, router.Transactional, throttle.Config{PerTenant: func(string) throttle.Rule {
+		if len(s.started()) < 20 {
+			claims.Add(1)
+		}
+		return throttle.Rule{Running: 1}
+	}}, s.record)
+	s.awaitStarts(20)
+	require.Less(t, claims.Load(), int64(20*16/2))
 }

@@ -1,0 +1,38 @@
+package throttle
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+)
+
+func TestPace(t *testing.T) {
+	const ms = time.Millisecond
+	exhausted := usage{rule: Rule{Starts: 20}, used: 3}
+	for name, c := range map[string]struct {
+		prepare          func(*search, *tenant)
+		earliest, latest time.Duration
+		onFinish         bool
+	}{
+		"total rate":  {func(s *search, _ *tenant) { s.total = exhausted }, 50 * ms, 50 * ms, false},
+		"tenant rate": {func(_ *search, a *tenant) { a.usage = usage{rule: Rule{Starts: 1, Burst: 1}, used: 1} }, claimGap, time.Second, false},
+		"slow rate":   {func(s *search, _ *tenant) { s.total = usage{rule: Rule{Starts: 1, Per: time.Hour}, used: 1} }, maxWait, maxWait, false},
+		"running":     {func(s *search, _ *tenant) { s.total = usage{rule: Rule{Running: 1}, running: 1} }, claimGap, takeover, true},
+		"another replica has free workers": {func(s *search, _ *tenant) {
+			s.total, s.row = exhausted, consumerRow{startedAt: 1, spareWorkers: 10}
+		}, 550 * ms, 550 * ms, false},
+		"another replica is full": {func(s *search, _ *tenant) { s.total, s.row.startedAt = exhausted, 1 }, 50 * ms, 50 * ms, false},
+		"more tenants":            {func(s *search, _ *tenant) { s.partial = true }, claimGap, claimGap, false},
+		"cycle without a start":   {func(s *search, _ *tenant) { s.partial, s.wrapped = true, true }, claimGap, takeover, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &search{claim: &claim{gate: &gate{}, request: storage.GateClaim{Workers: 16}, tenants: map[string]*tenant{"a": {waiting: true}}}}
+			c.prepare(s, s.tenants["a"])
+			o, now := outcomeOf(s), time.Now()
+			require.Equal(t, storage.Pace{Earliest: now.Add(c.earliest), Latest: now.Add(c.latest), OnFinish: c.onFinish}, o.pace(now, now))
+		})
+	}
+}

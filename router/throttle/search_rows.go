@@ -1,0 +1,89 @@
+package throttle
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// readRows finds the rows of a tenant that can start.
+func (s *search) readRows(ctx context.Context, t *tenant) error {
+	want, found := min(t.room(), s.room()), 0
+	err := s.db.Each(ctx, "oldest", []any{s.queue, s.now, t.name, want + spareRows}, func(scan sqlrun.Scan) error {
+		var seq int64
+		var ready bool
+		err := scan(&seq, &ready)
+		if found++; ready {
+			t.rows = append(t.rows, seq)
+		}
+		return err
+	})
+	if found == 0 {
+		s.forget(t.name)
+	}
+	if t.more = found == want+spareRows; err != nil || !t.more || len(t.rows) >= want {
+		return err
+	}
+	return s.readKeys(ctx, t)
+}
+
+// keyCursor is the position of the search for a tenant's unblocked ordering keys. A page is named by the
+// key after which it begins.
+type keyCursor struct {
+	next       string // "" after the last page
+	productive string // the page that last had an unblocked key
+	pages      int    // read since the first page
+	moved      time.Time
+}
+
+const keepKeyCursors = 24 * time.Hour
+
+// readKeys finds rows behind a tenant's blocked rows, in the next page of its ordering keys. If all of those
+// are blocked, it reads the productive page, so that an active key need not wait for the other pages.
+func (s *search) readKeys(ctx context.Context, t *tenant) error {
+	c := s.keyCursors[t.name]
+	page := c.next
+	if t.more = page != ""; page == "" {
+		c.pages = 0
+	}
+	next, found, err := s.readKeyPage(ctx, t, page)
+	if delete(s.keyCursors, t.name); err != nil || page == "" && next == "" {
+		return err
+	}
+	if found {
+		c.productive = page
+	} else if c.productive != page {
+		_, _, err = s.readKeyPage(ctx, t, c.productive)
+	}
+	c.next, c.pages, c.moved = next, c.pages+1, time.Now()
+	if s.keyCursors[t.name] = c; c.pages > s.keys.pages {
+		s.keys = c
+	}
+	return err
+}
+
+// readKeyPage also reads the rows without a key. found reports whether the page has an unblocked key.
+func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
+	keyless := 0
+	err = s.db.Each(ctx, "heads", []any{s.queue, s.now, t.name, s.budget.keys, page}, func(scan sqlrun.Scan) error {
+		var seq int64
+		var ready bool
+		var key string
+		var position int
+		err := scan(&seq, &ready, &key, &position)
+		if ready && !slices.Contains(t.rows, seq) {
+			t.rows, found = append(t.rows, seq), found || position > 0
+		}
+		switch position {
+		case 0:
+			keyless++
+		case s.budget.keys:
+			next = key
+		}
+		return err
+	})
+	t.more = t.more || next != "" || keyless == s.budget.keys
+	return next, found, err
+}
