@@ -81,7 +81,11 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 			for _, c := range conditions {
 				// MySQL takes statistics when it creates a table.
 				if c.name != "no_statistics" || d.name != mysql.name {
-					r.run(t, c.name, func(f *fixture) { measure(f, c, r) })
+					on := d
+					if c.throttled {
+						on = withThrottleTables(d)
+					}
+					r.runOn(t, on, c.name, func(f *fixture) { measure(f, c, r) })
 				}
 			}
 			if d.name == postgres.name {
@@ -97,7 +101,7 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 // measure grows the history, the backlog and the garbage in turn, and compares the costs at both sizes.
 func measure(f *fixture, c condition, r *report) {
 	if c.throttled {
-		f.migrateThrottle()
+		f.addThrottles()
 	}
 	c.prepare(f)
 	grow := func(kinds []kind, size int) {

@@ -3,13 +3,10 @@ package cost_test
 import (
 	"context"
 	"fmt"
-
-	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-// migrateThrottle adds the tables and indexes of throttled consumers.
-func (f *fixture) migrateThrottle() {
-	check(migrate.Throttle(f.t.Context(), f.db, f.dialect))
+// addThrottles throttles the consumers of a database from [withThrottleTables].
+func (f *fixture) addThrottles() {
 	f.throttled = true
 	if f.name != sqlite.name {
 		f.analyze += ", inbox_stored_throttles, inbox_stored_rates"

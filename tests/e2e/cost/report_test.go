@@ -51,11 +51,13 @@ func newReport(t *testing.T, d database) *report {
 }
 
 // run calls fn with a new database, in a parallel subtest.
-func (r *report) run(t *testing.T, name string, fn func(*fixture)) {
+func (r *report) run(t *testing.T, name string, fn func(*fixture)) { r.runOn(t, r.database, name, fn) }
+
+func (r *report) runOn(t *testing.T, d database, name string, fn func(*fixture)) {
 	r.unfinished++
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
-		fn(newFixture(t, r.database))
+		fn(newFixture(t, d))
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.unfinished--
