@@ -75,22 +75,23 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		step.Refills(g.queue, c.outcome.refill)
 	}
 	g.pace, g.startedAt = c.outcome.pace(c.lockedAt, time.Now()), c.row.startedAt
-	g.shareSlots(c.outcome.reached[totalRunning] || c.outcome.reached[tenantRunning])
+	g.shareSlots(c)
 	return c.leased, nil
 }
 
 // shareSlots records whether the gate waits for a slot. While both gates do, they claim at random times.
 // The queue whose delivery has freed a slot would otherwise always take it again.
-func (g *gate) shareSlots(waits bool) {
+func (g *gate) shareSlots(c *claim) {
 	const both = 0b11
 	bit := int32(0b01)
 	if g.isMain() {
 		bit = 0b10
 	}
-	if !waits {
+	if !c.outcome.reached[totalRunning] && !c.outcome.reached[tenantRunning] {
 		g.slotWaiters.And(^bit)
 	} else if g.slotWaiters.Or(bit)|bit == both {
-		at := time.Now().Add(rand.N(2 * claimGap))
+		sinceStart := time.Duration(c.rateTime-c.row.startedAt) * time.Microsecond // slow handlers need fewer claims
+		at := time.Now().Add(rand.N(min(max(sinceStart/2, 2*claimGap), 2*takeover)))
 		g.pace = storage.Pace{Earliest: at, Latest: at}
 	}
 }

@@ -41,6 +41,7 @@ type outcome struct {
 	// resume is the delay before the search continues, if it is unfinished.
 	resume     time.Duration
 	unfinished bool
+	seeking    bool // a total limit is reached, and the tenant with the next turn is still unknown
 	onFinish   bool // a finished delivery may allow a start
 }
 
@@ -73,6 +74,7 @@ func outcomeOf(s *search) (o outcome) {
 	case s.room() > 0:
 		o.resume = claimGap + time.Duration(s.misses)*missDelay
 	}
+	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
 	// The replica that started last never stands by. Neither does the retry queue, which would never get a turn.
 	if overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt; overtaken && rate > 0 && s.isMain() {
 		o.standby = time.Duration(min(float64(s.row.spareWorkers)/rate, takeover.Seconds()) * float64(time.Second))
@@ -95,6 +97,9 @@ func (o *outcome) pace(locked, now time.Time) storage.Pace {
 	wait := maxWait
 	if o.refill > 0 {
 		wait = min(wait, o.gather+o.standby-now.Sub(locked))
+	}
+	if o.seeking {
+		wait = min(wait, claimGap)
 	}
 	if o.reached[totalRate] { // nothing can start sooner
 		return storage.Pace{Earliest: now.Add(wait), Latest: now.Add(wait)}

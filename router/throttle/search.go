@@ -56,6 +56,7 @@ type search struct {
 	partial     bool      // the search has not seen all tenants
 	wrapped     bool      // it has passed the last tenant
 	keys        keyCursor // the cursor that has read the most pages
+	foundNext   bool      // it has stopped before a tenant that may start a message
 	picked      []pick
 }
 
@@ -174,7 +175,7 @@ func (s *search) takeTurns(ctx context.Context) error {
 }
 
 // moveTurn chooses where the next search begins. A complete search resumes after its last start. A
-// partial search resumes at the first tenant that it has not passed.
+// partial search resumes at the first tenant that may start a message and has not had its turn.
 func (s *search) moveTurn() {
 	if s.wrapped = !s.partial; !s.partial {
 		if s.total.started > 0 {
@@ -183,7 +184,8 @@ func (s *search) moveTurn() {
 		return
 	}
 	for _, t := range s.next {
-		if !t.passed {
+		if !t.passed && t.waiting && t.room() > 0 {
+			s.foundNext = true
 			return
 		}
 		s.wrapped, *s.turn = s.wrapped || t.name <= *s.turn, t.name

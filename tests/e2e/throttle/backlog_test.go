@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -18,6 +19,7 @@ import (
 
 // The test is not parallel, because it measures the heap of the process.
 func TestB18_BacklogCostsNoTurnWriteOrMemory(t *testing.T) {
+	testutil.Extended(t)
 	for _, d := range []dialect.Dialect{dialect.SQLite, dialect.Postgres, dialect.MySQL} {
 		t.Run(d.Name, func(t *testing.T) {
 			var heaps []int

@@ -26,6 +26,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -63,6 +64,7 @@ CREATE TRIGGER log_lease AFTER UPDATE ON inbox_stored FOR EACH ROW
 WHEN (NEW.consumer = 'charge' AND NEW.state = 'leased' AND NEW.receipt IS DISTINCT FROM OLD.receipt) EXECUTE FUNCTION log_lease()`
 
 func TestB18_LimitsHoldAcrossProcessesAndFaults(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 	for name, mode := range map[string]router.Mode{"transactional": router.Transactional, "leased": router.Leased} {
 		t.Run(name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 )
@@ -79,6 +80,7 @@ func TestB18_ExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
 }
 
 func TestB18_FrozenClaimDoesNotBlockPostgres(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 	s, frozen := newSite(t, dialect.Postgres), make(chan struct{})
 	freeze := sync.OnceFunc(func() { close(frozen); <-t.Context().Done() })
@@ -107,6 +109,7 @@ func TestB18_RetryQueueSharesTheSlots(t *testing.T) {
 }
 
 func TestB18_NoClaimsPileUpBehindAFullPool(t *testing.T) {
+	testutil.Extended(t)
 	t.Parallel()
 	s := newSite(t, dialect.Postgres)
 	s.db.SetMaxOpenConns(3)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
@@ -18,6 +19,7 @@ import (
 var oneAtATime = throttle.Config{Total: throttle.Rule{Running: 1}}
 
 func TestB18_EveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
+	testutil.Extended(t)
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		const tenants = 150 // more than a claim lists
 		var all []inboxstore.Envelope
@@ -35,6 +37,7 @@ func TestB18_EveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
 }
 
 func TestB18_TenantsThatCannotStartHideNoOther(t *testing.T) {
+	testutil.Extended(t)
 	for name, c := range map[string]struct{ tenants, due int }{"scheduled": {400, 0}, "blocked": {400, 1}, "long blocked": {40, 20}} {
 		t.Run(name, func(t *testing.T) {
 			onEachDatabase(t, func(t *testing.T, s *site) {
@@ -114,4 +117,19 @@ func TestB18_ActiveKeyDoesNotWaitForBlockedKeys(t *testing.T) {
 	}}, s.record)
 	s.awaitStarts(20)
 	require.Less(t, claims.Load(), int64(20*16/2))
+}
+
+func TestB18_SearchContinuesWhileTheLimitIsReached(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, dialect.SQLite)
+	var scheduled []inboxstore.Envelope
+	for i := range 600 {
+		scheduled = append(scheduled, blocked(fixture.ID(i), fixture.ID(i), 0)...)
+	}
+	s.accept(scheduled, envelopes("z", "", "z", 1), envelopes("a", "", "a", 200))
+	handler, release := s.holding()
+	s.replica(router.Config{}, router.Leased, oneAtATime, handler)
+	s.await(func() bool { return s.count("shop_stored_throttles WHERE last_tenant = '"+fixture.ID(599)+"'") == 1 })
+	release()
+	require.Equal(t, []string{"a0", "z0"}, s.awaitStarts(2)[:2])
 }
