@@ -36,6 +36,9 @@ func TestB18_BacklogCostsNoTurnWriteOrMemory(t *testing.T) {
 
 // serveBacklog checks the turns and the writes with n messages of one tenant. It returns the replica's live heap.
 func serveBacklog(t *testing.T, s *site, n int) (heap int) {
+	if s.dialect.Name == dialect.SQLite.Name { // a busy SQLite serves connections unfairly, which delays a claimed message
+		s.db.SetMaxOpenConns(1)
+	}
 	for chunk := range slices.Chunk(envelopes("large", "", "large", n), 1000) {
 		for _, e := range chunk {
 			e.Message.Payload = make([]byte, 256)
