@@ -136,8 +136,6 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 			_, err = db.Exec("UPDATE inbox_stored SET due_at = " + on.now + " WHERE message_id = 'accepted1'")
 			require.NoError(t, err)
 			leaveOpen("/")
-			_, err = db.Exec("DELETE FROM outbox_messages")
-			require.NoError(t, err)
 			require.NoError(t, migrate.Throttle(t.Context(), db, on.dialect))
 			leaveOpen("/", "/inbox?state=scheduled")
 		})

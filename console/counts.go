@@ -56,7 +56,7 @@ func (c *console) refreshCounts(ctx context.Context) error {
 	defer cancel()
 	known, err := c.sample.now(ctx, c.pace.tabCounts)
 	if err == nil && time.Since(known.grouped) >= c.pace.tabFailures {
-		_, err = c.sample.grouped(ctx)
+		_, err = c.sample.grouped(ctx, c.pace.failures)
 	}
 	return err
 }

@@ -24,3 +24,12 @@ func paceOf(boxes ...*box) pace {
 	}
 	return pace{charts: sampleEvery, counts: freshFor, failures: 15 * time.Second, details: 30 * time.Second, tabCounts: freshFor, tabFailures: time.Minute}
 }
+
+// failuresWith returns failures, or a longer interval if the overview also reads the limits of the inbox,
+// which may be nil.
+func (p pace) failuresWith(inbox *box) time.Duration {
+	if inbox != nil && inbox.throttles.installed.Load() {
+		return max(p.failures, 30*time.Second)
+	}
+	return p.failures
+}

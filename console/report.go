@@ -74,7 +74,7 @@ func (r consumerRow) processUnknown() bool {
 // failure groups return an error other than a timeout. Other parts are marked as unread.
 func (c *console) readReport(ctx context.Context, span activityRange) (r report, err error) {
 	grouped := aside(func() (err error) {
-		r.failures, err = c.sample.grouped(ctx)
+		r.failures, err = c.sample.grouped(ctx, c.pace.failuresWith(c.in))
 		return err
 	})
 	active := aside(func() (err error) {

@@ -82,8 +82,8 @@ func (s *sampler) forget() {
 }
 
 // grouped returns the counts of dead and retrying messages by error, for all consumers and topics.
-// It caches the result.
-func (s *sampler) grouped(ctx context.Context) (failures, error) {
+// It reuses a result that is younger than maxAge.
+func (s *sampler) grouped(ctx context.Context, maxAge time.Duration) (failures, error) {
 	select {
 	case s.grouping <- struct{}{}:
 		defer func() { <-s.grouping }()
@@ -91,7 +91,7 @@ func (s *sampler) grouped(ctx context.Context) (failures, error) {
 		return failures{}, ctx.Err()
 	}
 	known, changes := s.known()
-	if time.Since(known.grouped) < s.pace.failures {
+	if time.Since(known.grouped) < maxAge {
 		return known.failures, nil
 	}
 	found, err := s.group(ctx)

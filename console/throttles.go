@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
@@ -47,6 +48,8 @@ type throttlesCache struct {
 	feature *optional.Feature
 	limited []throttle
 	expires time.Time
+
+	installed atomic.Bool // the last read succeeded; pages also use this field
 }
 
 // mark sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
@@ -56,7 +59,8 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 		return nil
 	}
 	if !time.Now().Before(c.expires) {
-		switch c.limited, err = c.read(ctx); {
+		c.limited, err = c.read(ctx)
+		switch c.installed.Store(err == nil); {
 		case errors.Is(err, errors.ErrUnsupported):
 			c.expires = time.Now().Add(missingFor)
 		case err != nil:
@@ -75,8 +79,10 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 
 // read checks the catalog first, because the server would log a query of a missing table.
 func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
-	if available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool]); !slices.Contains(available, true) {
-		return nil, cmp.Or(err, errors.ErrUnsupported)
+	if !c.installed.Load() {
+		if available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool]); !slices.Contains(available, true) {
+			return nil, cmp.Or(err, errors.ErrUnsupported)
+		}
 	}
 	return optional.Query(ctx, c.feature, "limited", []any{throttledFor.Microseconds()}, func(scan sqlrun.Scan) (t throttle, err error) {
 		err = scan(&t.consumer, &t.limit, &t.sinceStart)
