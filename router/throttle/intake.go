@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -22,8 +23,8 @@ import (
 //
 // The envelope has a copy of the message, with the ID, tenant and idempotency key by which the router has
 // deduplicated it. describe, which may be nil, can change the envelope. Its error fails the delivery. If it
-// changes the tenant but not the idempotency key, that key is removed, because the tenant scopes it. Only
-// the intake then deduplicates by the key.
+// changes the tenant but not the idempotency key, that key is checked under the original tenant, and is
+// then removed from the envelope.
 //
 // Messages keep their order only if describe sets an ordering key, and the handler's subscriber delivers
 // that key in order.
@@ -44,7 +45,12 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 				return err
 			}
 		}
-		if e.Tenant != key.Tenant && e.IdempotencyKey == key.IdempotencyKey {
+		if key.IdempotencyKey != "" && e.IdempotencyKey == key.IdempotencyKey && e.Tenant != key.Tenant {
+			// The consumer may have processed the key before it had an intake. With a new ID, only the key can match.
+			byKey := inbox.Key{Consumer: consumer, MessageID: watermill.NewULID(), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey}
+			if duplicate, err := isDuplicate(ctx, store, byKey); duplicate || err != nil {
+				return err
+			}
 			e.IdempotencyKey = ""
 		}
 		return accept(ctx, store, inboxstore.Envelope{Consumer: consumer, Envelope: e})
@@ -68,7 +74,8 @@ func accept(ctx context.Context, store inboxstore.Acceptor, e inboxstore.Envelop
 	}
 	results, err := insert(ctx, e)
 	if err == nil && results[0].Seq == 0 { // a duplicate of a message that is not stored
-		if err = requireNotRunning(ctx, store, e); err == nil {
+		key := inbox.Key{Consumer: e.Consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+		if _, err = isDuplicate(ctx, store, key); err == nil {
 			results, err = insert(ctx, e) // its lease may have ended in the meantime
 		}
 	}
@@ -81,23 +88,25 @@ func accept(ctx context.Context, store inboxstore.Acceptor, e inboxstore.Envelop
 	return err
 }
 
-// requireNotRunning returns [inbox.ErrInFlight] if the consumer has leased the message directly from a
-// broker. That delivery may have crashed, so an ack would lose the message.
-func requireNotRunning(ctx context.Context, store inboxstore.Acceptor, e inboxstore.Envelope) error {
+// isDuplicate reports whether the key's consumer has processed or accepted the message. It returns
+// [inbox.ErrInFlight] if the consumer has leased the message directly from a broker. That delivery may have
+// crashed, so an ack would lose the message.
+func isDuplicate(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) (bool, error) {
 	dedup, ok := unwrap.As[middleware.InboxStore](store)
 	if !ok {
-		return errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
+		return false, errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
 	}
+	var outcome inbox.Outcome
 	rollBack := errors.New("roll back")
-	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
-		outcome, err := dedup.TryBegin(ctx, inbox.Key{Consumer: e.Consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
-		if err == nil && outcome == inbox.InFlight {
-			return fmt.Errorf("throttle: consumer %q has a lease on the message: %w", e.Consumer, inbox.ErrInFlight)
-		}
+	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
+		outcome, err = dedup.TryBegin(ctx, key)
 		return cmp.Or(err, rollBack)
 	})
-	if errors.Is(err, rollBack) {
-		return nil
+	switch {
+	case !errors.Is(err, rollBack):
+		return false, err
+	case outcome == inbox.InFlight:
+		return false, fmt.Errorf("throttle: consumer %q has a lease on the message: %w", key.Consumer, inbox.ErrInFlight)
 	}
-	return err
+	return outcome == inbox.Duplicate, nil
 }

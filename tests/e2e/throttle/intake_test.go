@@ -68,19 +68,25 @@ func TestB18_IntakeRetainsMessagesThatItCannotAccept(t *testing.T) {
 	require.Len(t, h.Dead(), 2)
 }
 
-func TestB18_IntakeThatKeepsItsNameDeduplicatesEarlierKeys(t *testing.T) {
-	s := newSite(t, dialect.SQLite)
-	s.exec("INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('existing', 'before', 'x')")
-	h := s.harness(oneAtATime, s.record)
-	h.Router.AddConsumerHandler("existing", "orders", router.Configure(h.Subscriber, byMetadata(router.SubscriberConfig{})),
-		throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error { e.Tenant = "a"; return nil }))
-	require.NoError(t, h.Deliver("orders", order("1", "", "x"), order("2", "", "y")))
-	accepted := envelopes("", "k", "accepted", 1)
-	accepted[0].Consumer = "existing"
-	s.accept(accepted)
-	require.NoError(t, h.Advance(0))
-	require.Equal(t, []string{"2", "accepted0"}, s.started())
-	require.Equal(t, 1, s.count("shop_stored WHERE consumer = 'charge' AND ordering_key = 'k'"))
+func TestB18_IntakeThatSetsTheTenantDeduplicatesEarlierKeys(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		for name, key := range map[string]string{"existing": "x", consumer: "z"} {
+			require.NoError(t, s.inbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
+				_, err := s.inbox.TryBegin(ctx, inbox.Key{Consumer: name, MessageID: "before", IdempotencyKey: key})
+				return err
+			}))
+		}
+		h := s.harness(oneAtATime, s.record)
+		h.Router.AddConsumerHandler("existing", "orders", router.Configure(h.Subscriber, byMetadata(router.SubscriberConfig{Batch: 5})),
+			throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error { e.Tenant = "a"; return nil }))
+		require.NoError(t, h.Deliver("orders", order("1", "", "x"), order("2", "", "y"), order("3", "", "z")))
+		accepted := envelopes("", "k", "accepted", 1)
+		accepted[0].Consumer = "existing"
+		s.accept(accepted)
+		require.NoError(t, h.Advance(0))
+		require.Equal(t, []string{"2", "accepted0"}, s.started())
+		require.Equal(t, 1, s.count("shop_stored WHERE consumer = 'charge' AND ordering_key = 'k'"))
+	})
 }
 
 func TestB18_IntakeKeepsAMessageThatACrashedReplicaHasLeased(t *testing.T) {
