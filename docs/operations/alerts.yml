@@ -33,7 +33,7 @@ groups:
           runbook: docs/operations/runbook.md#watermillinboxoutboxretrying
 
       # A throttled consumer's backlog also raises this alert. Give that consumer a separate rule with the longest
-      # acceptable wait. Do not suppress the alert whenever watermill_inbox_stored_throttled_total increases,
+      # acceptable wait. Do not suppress the alert whenever the consumer reaches a limit,
       # because hung handlers also exhaust the limits running and tenant_running.
       - alert: WatermillInboxAcceptedStuck
         expr: >-

@@ -25,6 +25,7 @@ func TestD6_NoStatementParsesItsArguments(t *testing.T) {
 	t.Parallel()
 	db := openOne(t, servicetest.MySQLDSN(t)+"?sql_mode=NO_BACKSLASH_ESCAPES")
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+	require.NoError(t, migrate.Throttle(t.Context(), db, dialect.MySQL))
 	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
