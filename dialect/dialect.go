@@ -53,6 +53,7 @@ type Dialect struct {
 	//   - backlog.sql: counting the stored messages of all consumers in one statement
 	//   - console.sql: the queries of package console
 	//   - console_marks.sql: the console's lookup of canceled and erased messages
+	//   - search.sql: searching payloads and metadata in the console and the command line tool
 	//   - throttle_operator.sql: showing throttled consumers, and erasing a tenant's rates
 	//   - pause.sql: pausing consumers and outbox topics
 	//   - inbox_cancel.sql, outbox_cancel.sql: canceling, rescheduling and republishing messages

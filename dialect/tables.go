@@ -56,6 +56,7 @@ package dialect
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), requeue_record (mysql), retry_exists (postgres)
 //		purge.sql: delete_inbox, delete_inbox_indexed, has_age_index (postgres), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed
 //		retry.sql: behind (mysql), list_postponed, list_postponed_indexed, postpone (mysql)
+//		search.sql: inbox_newest
 //		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_find (postgres, sqlite3), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_marked (postgres), find, stats, stats_indexed
 //
 // inbox_stored: accepted, retrying and dead messages.
@@ -88,6 +89,7 @@ package dialect
 //		poll.sql: poll, poll_indexed (postgres, sqlite3)
 //		purge.sql: copies (postgres, sqlite3), copies_indexed (sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored
 //		retry.sql: behind (mysql), find_stored, leave_backlog, list_postponed, list_postponed_indexed, merge_keys, postpone (mysql), postpone_again, postponed, purge_waiting (sqlite3, mysql), retried, retry_now, summarize_stored, topic_head, unpostpone
+//		search.sql: inbox_contents, inbox_newest
 //		state.sql: inbox_blocked, inbox_originals, inbox_page, inbox_rows, inbox_unfinished
 //		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_claim_one (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_keyless_one (postgres), claim_marked (postgres), claimable, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
 //		throttle.sql: convert_times (sqlite3), heads, installed (postgres, mysql), lease, leases, newest, oldest, tenants

@@ -1,0 +1,42 @@
+-- Statements for the search by payload and metadata, for MySQL and MariaDB. See postgres/search.sql
+-- for their arguments and columns.
+
+-- The first numbers of $1, with the total size of the earlier rows of the table {1}. InnoDB reads a
+-- value to return its length, so a sum over all rows would not limit the work.
+-- part: within_bytes
+{whole} WITH RECURSIVE g(place, seq, earlier) AS (
+    SELECT CAST(1 AS SIGNED), CAST(JSON_EXTRACT($1, '$[0]') AS SIGNED), CAST(0 AS DECIMAL(20))
+    UNION ALL
+    SELECT g.place + 1, CAST(JSON_EXTRACT($1, CONCAT('$[', g.place, ']')) AS SIGNED), g.earlier + {content_size}
+    FROM g LEFT JOIN {1} AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq
+    WHERE g.place < $2 AND g.earlier + {content_size} < $3
+)
+
+-- part: content_size
+COALESCE(LENGTH(o.payload) + LENGTH(o.metadata), 0)
+
+-- part: contents
+COALESCE(o.topic, ''), COALESCE(o.message_id, ''), COALESCE(o.state, ''), COALESCE(o.last_error, ''), COALESCE(o.metadata, ''), o.payload
+
+-- name: inbox_contents
+{within_bytes inbox_stored}
+{select_deep} g.seq, COALESCE(o.consumer, ''), {contents}
+FROM g LEFT JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
+
+-- name: outbox_contents
+{within_bytes outbox_messages}
+{select_deep} g.seq, '', {contents}
+FROM g LEFT JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
+
+-- part: progress
+o.rejections, COALESCE(o.last_error, ''), COALESCE(o.finished_at, o.due_at), NULL
+
+-- name: inbox_newest
+SELECT o.seq, o.consumer, o.topic, o.message_id,
+       CASE WHEN o.state <> 'processed' AND {taken {owner o.consumer}, o.message_id} = 'p' THEN 'processed' ELSE o.state END,
+       {progress}
+FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;
+
+-- name: outbox_newest
+SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
+FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;

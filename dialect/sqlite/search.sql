@@ -1,0 +1,41 @@
+-- Statements for the search by payload and metadata, for SQLite. See postgres/search.sql for their
+-- arguments and columns.
+
+-- The first numbers of ?1, with the total size of the earlier rows of the table {1}. SQLite reads a
+-- value to return its length in bytes, so a sum over all rows would not limit the work.
+-- part: within_bytes
+WITH RECURSIVE sizes(place, seq, earlier) AS (
+    SELECT 1, ?1 ->> 0, 0
+    UNION ALL
+    SELECT g.place + 1, ?1 ->> g.place,
+           g.earlier + coalesce((SELECT length(CAST(o.payload AS BLOB)) + length(CAST(o.metadata AS BLOB)) FROM {1} AS o WHERE {seq o} = g.seq), 0)
+    FROM sizes AS g WHERE g.place < ?2 AND g.earlier < ?3
+), g AS (SELECT seq FROM sizes WHERE earlier < ?3)
+
+-- part: contents
+coalesce(o.topic, ''), coalesce(o.message_id, ''), coalesce(o.state, ''), coalesce(o.last_error, ''), coalesce(o.metadata, ''), o.payload
+
+-- name: inbox_contents
+{within_bytes inbox_stored}
+SELECT g.seq, coalesce(o.consumer, ''), {contents}
+FROM g LEFT JOIN inbox_stored AS o ON {seq o} = g.seq;
+
+-- name: outbox_contents
+{within_bytes outbox_messages}
+SELECT g.seq, '', {contents}
+FROM g LEFT JOIN outbox_messages AS o ON {seq o} = g.seq;
+
+-- part: progress
+o.rejections, coalesce(o.last_error, ''), coalesce(o.finished_at, o.due_at), NULL
+
+-- name: inbox_newest
+SELECT o.seq, o.consumer, o.topic, o.message_id,
+       CASE WHEN o.state <> 'processed'
+                 AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id) = 'p'
+            THEN 'processed' ELSE o.state END,
+       {progress}
+FROM inbox_stored AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;
+
+-- name: outbox_newest
+SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
+FROM outbox_messages AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;

@@ -1,0 +1,96 @@
+package search
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A statement reads at most batchRows messages. It stops after the message that reaches batchBytes.
+const (
+	batchRows  = 250
+	batchBytes = 4 << 20
+)
+
+// Message is the content of a stored message. Only Seq is set if the message no longer exists.
+type Message struct {
+	msgrow.Row // without attempts and times
+
+	Metadata string // JSON, as stored
+	Payload  []byte
+}
+
+// entries returns the metadata that operators see, which omits the library's own entry.
+func (m Message) entries() (entries map[string]string) {
+	if m.Queue == "" {
+		_ = json.Unmarshal([]byte(m.Metadata), &entries) // malformed metadata has no entries
+		return entries
+	}
+	queue, _, _, _ := rowformat.ParseOriginal(m.Queue, m.LastError)
+	msg, _ := rowformat.Parse(queue, m.MessageID, nil, m.Metadata)
+	return rowformat.TextMetadata(msg.Metadata)
+}
+
+// A Reader reads the messages of the inbox or the outbox. It is safe for concurrent use.
+type Reader struct {
+	db  *sqlrun.Runner
+	box string
+}
+
+// NewReader returns a reader. It does not query the database.
+func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
+	return &Reader{db: sqlrun.New(work, "search.sql"), box: string(box)}
+}
+
+// Err returns the reason why the dialect cannot search, or nil.
+func (r *Reader) Err() error {
+	if r.db.Err() == nil && r.db.Empty() {
+		return fmt.Errorf("dialect %s has no search.sql; add that file to search messages: %w", r.db.Work().Dialect().Name, errors.ErrUnsupported)
+	}
+	return r.db.Err()
+}
+
+// Messages yields a message for each of the numbers seqs, in the same order. It reads them in batches,
+// and holds no connection while it yields. An error ends the sequence.
+func (r *Reader) Messages(ctx context.Context, seqs []int64) iter.Seq2[Message, error] {
+	return func(yield func(Message, error) bool) {
+		var batch map[int64]Message
+		for i, seq := range seqs {
+			if _, read := batch[seq]; !read {
+				var err error
+				if batch, err = r.readBatch(ctx, seqs[i:min(len(seqs), i+batchRows)]); err != nil {
+					yield(Message{}, fmt.Errorf("search the %s: %w", r.box, err))
+					return
+				}
+			}
+			if !yield(batch[seq], nil) {
+				return
+			}
+		}
+	}
+}
+
+// readBatch returns the first of the messages seqs, and as many of the next as batchBytes allows.
+func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message, error) {
+	if err := r.Err(); err != nil {
+		return nil, err
+	}
+	batch := make(map[int64]Message, len(seqs))
+	err := r.db.Read(ctx, func(ctx context.Context) error {
+		return r.db.Each(ctx, r.box+"_contents", []any{sqlrun.JSON(seqs), len(seqs), batchBytes}, func(scan sqlrun.Scan) error {
+			var m Message
+			err := scan(&m.Seq, &m.Queue, &m.Topic, &m.MessageID, &m.State, &m.LastError, &m.Metadata, &m.Payload)
+			batch[m.Seq] = m
+			return err
+		})
+	})
+	return batch, err
+}
