@@ -17,7 +17,7 @@ type Access struct {
 	// See allows viewing everything except payloads and metadata. The other permissions have no
 	// effect without it. It includes error texts and the reasons for pauses.
 	See bool
-	// Payloads allows viewing payloads and metadata, and downloading payloads.
+	// Payloads allows viewing and searching payloads and metadata, and downloading payloads.
 	Payloads bool
 	// Replay allows the actions Replay, Requeue, Retry now, Publish now, Reschedule, Pause and
 	// Resume. Together with Payloads, it also allows editing a dead message.

@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -20,8 +21,9 @@ type box struct {
 	work *uow.UnitOfWork
 	db   *sqlrun.Runner
 
-	marks  *optional.Feature
-	states *msgstate.Reader
+	marks    *optional.Feature
+	states   *msgstate.Reader
+	contents *search.Reader
 
 	throttles throttlesCache // used only for the inbox
 
@@ -30,16 +32,16 @@ type box struct {
 }
 
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
-	db := sqlrun.New(work, "console.sql")
+	db := sqlrun.New(work, "console.sql", "search.sql")
 	if err := db.Err(); err != nil {
 		return nil, fmt.Errorf("console: %w", err)
 	}
-	if db.Empty() {
+	if !db.Has(name + "_row") {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
 	db.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page
 	return &box{
-		name: name, work: work, db: db,
+		name: name, work: work, db: db, contents: search.NewReader(work, optional.Box(name)),
 		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
 		throttles:      throttlesCache{feature: optional.New(work, "throttle_operator.sql")},
 		hasOpenIndexed: db.Has(name + "_open" + sqlrun.IndexedSuffix), hasDelayed: db.Has(name + "_delayed"),

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,10 +32,10 @@ const (
 	named = 20
 )
 
-// count counts the messages that o applies to and returns the first few. If more is true, counting
-// stopped at a limit. reused is the number of "reused-" rows that a replay includes if they are
+// count counts the messages that o applies to and returns the first few. If next is set, counting
+// stopped there. reused is the number of "reused-" rows that a replay includes if they are
 // selected by number, and otherwise skips.
-func (c *console) count(ctx context.Context, o order) (n, reused int, more bool, first []row, err error) {
+func (c *console) count(ctx context.Context, o order, s *searcher) (n, reused int, next place, first []row, err error) {
 	if len(o.Seqs) > 0 {
 		seqs := o.Seqs
 		if o.Name != "replay" { // a replay must find every "reused-" row
@@ -45,19 +46,20 @@ func (c *console) count(ctx context.Context, o order) (n, reused int, more bool,
 		if n = len(o.Seqs); n <= shown {
 			n = len(first)
 		}
-		return n, o.reusedIn(first...), false, first[:min(len(first), shown)], err
+		return n, o.reusedIn(first...), place{}, first[:min(len(first), shown)], err
 	}
 	t, _ := tabOf(o.box, o.state)
-	began := time.Now()
-	err = c.walk(ctx, o.box, t, o.settled(), func(found []row, end place) (bool, error) {
+	began, f := time.Now(), o.settled()
+	f.after, reused = cmp.Or(o.countFrom, f.after), o.reusedEarlier
+	err = c.walk(ctx, o.box, t, f, s, func(found []row, end place) (bool, error) {
 		rows, skipped := o.withoutReused(o.taken(found))
 		reused += skipped
 		first = append(first, rows[:min(len(rows), shown-len(first))]...)
 		n += len(rows)
-		more = end != (place{})
-		return n < counted && (n == 0 || time.Since(began) < countTime), nil
+		next = end
+		return n < counted && (n == 0 || s != nil || time.Since(began) < countTime), nil
 	})
-	return n, reused, more, first, err
+	return n, reused, next, first, err
 }
 
 // confirm serves the confirmation page of an action.
@@ -67,7 +69,7 @@ func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
 	case err != nil:
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
-	case !o.right(a):
+	case !o.allows(a):
 		c.forbid(w, r, a, "")
 		return
 	}
@@ -84,10 +86,11 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		o.Last, err = o.box.last(ctx)
 	}
 	var n, reused int
-	var more bool
+	var next place
 	var first []row
+	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2)
 	if err == nil {
-		n, reused, more, first, err = c.count(ctx, o)
+		n, reused, next, first, err = c.count(ctx, o, s)
 	}
 	if err != nil {
 		c.failed(ctx, w, r, a, err)
@@ -99,6 +102,10 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		c.failed(ctx, w, r, a, err)
 		return
 	}
+	more := next != place{}
+	if more && n == 0 { // only a search stops before its first match
+		o.countFrom, o.reusedEarlier = next, reused
+	}
 	var none did
 	if n == 0 {
 		c.explain(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
@@ -109,7 +116,7 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	}
 	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "Tab": t, "Cut": cut && len(o.Seqs) == 0,
-		"Unchanged": none.Unchanged, "Reused": reused,
+		"Unchanged": none.Unchanged, "Reused": reused, "Search": s, "Seen": next.at,
 	})
 }
 
@@ -138,7 +145,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	case err != nil:
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
-	case !o.right(a):
+	case !o.allows(a):
 		c.forbid(w, r, a, o.Name+" "+o.box.name)
 		return
 	}
@@ -149,12 +156,13 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		}
 	}
 	answerLater(w)
-	did, err := c.carryOut(r.Context(), o)
+	s := newSearcher(c, o.box, o.filter, changeTime)
+	did, err := c.carryOut(r.Context(), o, s)
 	fields := watermill.LogFields{"asked": did.Asked, "changed": did.Changed.Changed}
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
 	} else {
-		fields["filter"] = string(o.filter.absolute().Query())
+		fields["filter"] = string(o.filter.logged().Query())
 	}
 	if len(did.ids) > 0 {
 		fields["message_uuids"] = strings.Join(did.ids, " ")
@@ -167,7 +175,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
 	o.Skipped += did.Skipped
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
-		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why,
+		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why, "Search": s,
 		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
 	})
 }
@@ -197,15 +205,15 @@ func sure(form url.Values) error {
 type did struct {
 	outboxstore.Changed
 	ids  []string // the IDs of the first messages, for the log
-	next place    // where to continue, if changeTime ran out
+	next place    // where to continue, if the request reached a limit
 
 	Unchanged []string // one sentence per message that was not changed
 	inspected int      // the messages read so far to write those sentences
 }
 
 // carryOut applies the action in chunks of up to 1,000 messages. An action on all matching messages
-// stops after changeTime.
-func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
+// stops after changeTime, or when s reaches a limit.
+func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, err error) {
 	if len(o.Seqs) > 0 {
 		seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
 		seqs = seqs[:min(len(seqs), inspected)]
@@ -227,7 +235,7 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 	}
 	// A retried message that fails again gets a later due time, so the scan can reach it twice.
 	seen := map[int64]bool{}
-	err = c.walk(ctx, o.box, o.source(), o.settled(), func(found []row, end place) (bool, error) {
+	err = c.walk(ctx, o.box, o.source(), o.settled(), s, func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return seen[r.Seq] })
 		for len(rest) > 0 {
 			passed := rest[:min(len(rest), chunk)]
@@ -249,12 +257,12 @@ func (c *console) carryOut(ctx context.Context, o order) (all did, err error) {
 				return false, nil
 			}
 		}
-		if time.Now().After(until) {
-			all.next = end
-			return false, nil
-		}
-		return true, nil
+		all.next = end
+		return time.Now().Before(until), nil
 	})
+	if err != nil {
+		all.next = place{}
+	}
 	return all, err
 }
 

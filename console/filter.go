@@ -11,6 +11,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -18,6 +19,8 @@ import (
 // the URL's query.
 type filter struct {
 	State, Consumer, Topic, Error, Group, Older, From, To string
+
+	Search search.Query // requires Access.Payloads, and must not be logged
 
 	older  time.Duration
 	period timeRange
@@ -42,6 +45,13 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		State: v.Get("state"), Consumer: v.Get("consumer"), Topic: v.Get("topic"), Error: v.Get("error"),
 		Group: v.Get("group"), Older: strings.TrimSpace(v.Get("older")),
 		From: strings.TrimSpace(v.Get("from")), To: strings.TrimSpace(v.Get("to")),
+		Search: search.Query{Payload: v.Get("payload"), Metadata: v.Get("metadata")},
+	}
+	if err := f.Search.Validate(`"Payload contains"`, `"Metadata"`); err != nil {
+		return f, err
+	}
+	if len(v["payload"]) > 1 || len(v["metadata"]) > 1 {
+		return f, errors.New(`the parameter "payload" or "metadata" is repeated; use each at most once`)
 	}
 	for _, text := range []struct{ name, value string }{{"consumer", f.Consumer}, {"topic", f.Topic}, {"error", f.Error}, {"group", f.Group}} {
 		if fault := inbox.TextFault(text.value, outboxstore.MaxErrorLength); fault != "" {
@@ -72,7 +82,7 @@ func (f filter) values() url.Values {
 	v := url.Values{}
 	for name, value := range map[string]string{
 		"state": f.State, "consumer": f.Consumer, "topic": f.Topic, "error": f.Error, "group": f.Group, "older": f.Older,
-		"from": f.From, "to": f.To,
+		"from": f.From, "to": f.To, "payload": f.Search.Payload, "metadata": f.Search.Metadata,
 	} {
 		if value != "" {
 			v.Set(name, value)
@@ -123,23 +133,42 @@ func (f filter) trimmed() filter {
 }
 
 // Narrow reports whether any filter other than the state is set.
-func (f filter) Narrow() bool { return f.Consumer+f.Topic+f.Error+f.Group+f.Older+f.From+f.To != "" }
+func (f filter) Narrow() bool { return len(f.Form()) > 0 }
+
+// Continued reports whether the list starts at a cursor.
+func (f filter) Continued() bool { return f.after != place{} }
+
+// allows reports whether the user may apply the filter. A match reveals a message's content.
+func (f filter) allows(a Access) bool { return !f.Search.Active() || payloads(a) }
+
+// excludes applies the consumer, topic and error filters to a row whose statement has not.
+func (f filter) excludes(r row) bool {
+	return f.Consumer != "" && r.Consumer() != f.Consumer || f.Topic != "" && r.TopicName() != f.Topic || !strings.Contains(r.LastError, f.Error)
+}
 
 // Period describes the time range in UTC. It is empty if there is none.
 func (f filter) Period() string { return f.period.String() }
 
 // All returns the name of the parameter that applies an action to all matching messages. With a
-// time range it is not "all", so that a replica of an earlier release rejects the request instead
-// of ignoring the range.
+// search or a time range it is not "all", so that a replica of an earlier release rejects the request
+// instead of ignoring that filter.
 func (f filter) All() string {
+	if f.Search.Active() {
+		return "all-in-search"
+	}
 	if f.period.set() {
 		return "all-in-range"
 	}
 	return "all"
 }
 
-// absolute returns the filter with From and To as RFC 3339 times.
-func (f filter) absolute() filter {
+// logged returns the filter for the audit log. From and To are RFC 3339 times, and search text is redacted.
+func (f filter) logged() filter {
+	for _, text := range []*string{&f.Search.Payload, &f.Search.Metadata} {
+		if *text != "" {
+			*text = "redacted"
+		}
+	}
 	if f.From != "" {
 		f.From = f.period.from.Format(time.RFC3339Nano)
 	}

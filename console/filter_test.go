@@ -82,7 +82,7 @@ func TestE1_LinksKeepWhatTheyAreAbout(t *testing.T) {
 		b := onSQLite(t)
 		b.die(t, "billing", "m", "no rate")
 		b.stage(t, "orders", "m")
-		require.Contains(t, b.get(t, "inbox/1", http.StatusOK), `href="../outbox/1"`)
+		require.Contains(t, b.get(t, "inbox/1", http.StatusOK), `href="../outbox/1?`)
 	})
 }
 

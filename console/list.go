@@ -24,8 +24,15 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		if err == nil {
 			err = f.fits(t)
 		}
+		if err == nil && (f.Search.Active() || t.State == anyState) {
+			err = b.contents.Err()
+		}
 		if err != nil {
 			c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
+			return
+		}
+		if !f.allows(a) {
+			c.forbid(w, r, a, "")
 			return
 		}
 		f.State = t.State
@@ -35,12 +42,13 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		var heads []head
 		var unread error // the error of the previews
 		asked := f
-		err = b.db.Share(ctx, func(ctx context.Context) (err error) {
+		s := newSearcher(c, b, f, c.cfg.Timeout/2)
+		read := func(ctx context.Context) (err error) {
 			f = asked
-			p, err = c.page(ctx, b, t, f)
-			if err == nil && len(p.Rows) == 0 && f != f.trimmed() {
+			p, err = c.page(ctx, b, t, f, s)
+			if err == nil && len(p.Rows) == 0 && (s == nil || s.Searched == 0) && f != f.trimmed() {
 				f = f.trimmed()
-				p, err = c.page(ctx, b, t, f)
+				p, err = c.page(ctx, b, t, f, s)
 			}
 			if unmarked := b.readMarks(ctx, p.Rows); unmarked != nil { // canceled messages would look published
 				p, err = page{}, errors.Join(err, unmarked)
@@ -52,7 +60,12 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 				heads, unread = c.heads(ctx, b, p.Rows, a)
 			}
 			return err
-		})
+		}
+		if s == nil {
+			err = b.db.Share(ctx, read)
+		} else {
+			err = read(ctx)
+		}
 		late := timedOut(ctx, err)
 		if err != nil && !late {
 			c.failed(ctx, w, r, a, err)
@@ -76,8 +89,8 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			counts[state] = n.String()
 		}
 		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
-			"Box": b.name, "Tabs": tabsWith(b, t), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": confirmReused(c.offered(b, t, a), p.Rows...),
-			"Counts": counts, "Previews": previews, "Pauses": c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
+			"Box": b.name, "Tabs": tabsWith(b, t, f), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": confirmReused(c.offered(b, t, a), p.Rows...),
+			"Counts": counts, "Search": s, "Previews": previews, "Pauses": c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
 		})
 	}
 }
@@ -85,7 +98,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 // cut reports whether a list of unfinished messages may be incomplete. Without migration 5, such a list
 // scans only the first 10,000 messages that have an ordering key. They are sorted by that key.
 func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
-	if t.most != mostOpen {
+	if t.most != mostOpen || t.State == anyState {
 		return false, nil
 	}
 	known, err := c.sample.now(ctx, c.pace.tabCounts)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"html/template"
 	"net/http"
 	"slices"
 	"strconv"
@@ -56,6 +57,14 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 				return err
 			})
 		}
+		if errors.Is(err, errNoRow) {
+			var moved template.URL
+			if moved, err = movedURL(ctx, c, b, r); err == nil {
+				w.Header().Set("Location", root(r)+string(moved)) // http.Redirect would drop the path prefix
+				w.WriteHeader(http.StatusFound)
+				return
+			}
+		}
 		if err != nil {
 			c.failed(ctx, w, r, a, err)
 			return
@@ -72,6 +81,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		}
 		if a.Payloads && !d.Erased {
 			data["Metadata"], data["Payload"] = limitMetadata(metadata(d.Metadata)), c.readable(d)
+			data["Correlated"] = correlated(metadata(d.Metadata))
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Form"] = c.editForm(d)
 		}

@@ -25,6 +25,10 @@ type order struct {
 	Asked   int       // messages attempted so far, across continued requests
 	Ended   int
 	Skipped int // "reused-" rows skipped so far
+
+	// A confirmation page can take several requests to find the first match of a search.
+	countFrom     place // no message before this cursor counts
+	reusedEarlier int   // the matching "reused-" rows before countFrom
 }
 
 func (c *console) parseOrder(v url.Values) (o order, err error) {
@@ -51,6 +55,14 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 		return o, err
 	}
 	o.filter.State = o.state
+	if err := o.box.contents.Err(); err != nil && o.filter.Search.Active() {
+		return o, err
+	}
+	if from := v.Get("count-from"); from != "" {
+		if o.countFrom, err = parsePlace(from); err != nil {
+			return o, errForm
+		}
+	}
 	for _, text := range v["seq"] {
 		seq, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
@@ -69,6 +81,7 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	o.Asked, _ = strconv.Atoi(v.Get("asked")) // only displayed, so an invalid value can be 0
 	o.Ended, _ = strconv.Atoi(v.Get("changed"))
 	o.Skipped, _ = strconv.Atoi(v.Get("skipped"))
+	o.reusedEarlier, _ = strconv.Atoi(v.Get("reused"))
 	return o, nil
 }
 
@@ -83,6 +96,10 @@ func (o order) Form() url.Values {
 	if o.filter.after != (place{}) {
 		v.Set("after", o.filter.after.String())
 	}
+	if o.countFrom != (place{}) {
+		v.Set("count-from", o.countFrom.String())
+		v.Set("reused", strconv.Itoa(o.reusedEarlier))
+	}
 	if len(o.Seqs) == 0 {
 		v.Set(o.filter.All(), "1")
 	}
@@ -91,6 +108,12 @@ func (o order) Form() url.Values {
 	}
 	return v
 }
+
+// Query returns the order as a query string.
+func (o order) Query() template.URL { return template.URL(o.Form().Encode()) }
+
+// allows reports whether the user has the permissions for the action and for its filter.
+func (o order) allows(a Access) bool { return o.right(a) && o.filter.allows(a) }
 
 // Box returns "inbox" or "outbox".
 func (o order) Box() string { return o.box.name }
@@ -109,7 +132,7 @@ func (o order) Describe() string {
 	}
 	for _, part := range []struct{ name, value string }{
 		{"with consumer", o.filter.Consumer}, {"with topic", o.filter.Topic}, {"in the error group", msgstate.DisplayError(o.filter.Group)}, {"whose error contains", o.filter.Error},
-		{"dead for longer than", o.filter.Older},
+		{"dead for longer than", o.filter.Older}, {"whose payload contains", o.filter.Search.Payload}, {"with the metadata", o.filter.Search.Metadata},
 	} {
 		if part.value != "" {
 			text += fmt.Sprintf(", %s “%s”", part.name, part.value)

@@ -167,6 +167,13 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 			l.MessageID = trimmed
 			found, err = c.findings(ctx, l)
 		}
+		if err == nil && len(found) == 0 && l.MessageID != "" { // the header's box also accepts a key
+			byKey := l
+			byKey.MessageID, byKey.IdempotencyKey = "", l.MessageID
+			if found, err = c.findings(ctx, byKey); len(found) > 0 {
+				l = byKey
+			}
+		}
 		switch {
 		case l.Validate() != nil:
 			c.refuse(w, r, a, http.StatusBadRequest, "Invalid search", l.Validate().Error())
@@ -176,6 +183,9 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 			return
 		}
 		data["Findings"], data["Named"], data["Lookup"] = found, l.MessageID == "", l
+		if payloads(a) && (len(found) == 0 || l.MessageID == "") {
+			data["Text"] = strings.TrimSpace(l.MessageID + l.IdempotencyKey)
+		}
 	}
 	c.show(w, r, a, "find", "Find a message", data)
 }

@@ -75,8 +75,8 @@ func (c *console) previews(ctx context.Context, heads []head) (all map[int64]pre
 			all[h.Seq] = preview{Note: "Too large for a preview"}
 		} else if c.cfg.Payload == nil {
 			all[h.Seq] = rawPreview(h.detail)
-		} else if p, failure := c.redactedPreview(h.detail); failure == nil {
-			all[h.Seq] = p
+		} else if text, failure := c.redacted(h.detail); failure == nil {
+			all[h.Seq] = preview{Text: oneLine(text, false)}
 		} else {
 			all[h.Seq], err = preview{Note: "No preview; see the log"}, failure
 		}
@@ -96,9 +96,9 @@ func rawPreview(d detail) preview {
 	return preview{Text: oneLine(text, cut)}
 }
 
-// redactedPreview converts a panic in Config.Payload to an error. Otherwise one malformed message
-// would make its whole list unavailable.
-func (c *console) redactedPreview(d detail) (p preview, err error) {
+// redacted returns the result of Config.Payload, and converts its panic to an error. Otherwise one
+// malformed message would make its whole list unavailable.
+func (c *console) redacted(d detail) (text string, err error) {
 	defer func() {
 		if recover() != nil { // the panic value is not logged, because it may quote the payload
 			err = fmt.Errorf("message %d caused a panic in Config.Payload", d.Seq)
@@ -107,7 +107,7 @@ func (c *console) redactedPreview(d detail) (p preview, err error) {
 	if d.Queue != "" {
 		d.Metadata = withoutHeader(d)
 	}
-	return preview{Text: oneLine(c.readable(d), false)}, nil
+	return c.readable(d), nil
 }
 
 // oneLine collapses white space and truncates text to previewLength. cut reports that text is

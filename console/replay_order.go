@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -22,11 +23,25 @@ func (o order) source() tab {
 		t.look = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 			return o.deadByNumber(ctx, c, b, f, rows)
 		}
+		t.look = withinSearchLimit(t.look)
 	}
 	if o.Name == "give-up" && o.state == "retrying" && !o.filter.period.set() {
-		t.most, t.look = outboxstore.MaxPage, (*console).retryingByNumber
+		t.most, t.look = outboxstore.MaxPage, withinSearchLimit((*console).retryingByNumber)
 	}
 	return t
+}
+
+// withinSearchLimit keeps a scan by number within the row limit of a search. The stores read until a page is
+// full, so the topic and error filters must apply afterward.
+func withinSearchLimit(scan look) look {
+	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+		wide := f
+		if f.Search.Active() {
+			wide.Topic, wide.Error, wide.Group = "", "", ""
+		}
+		found, end, err := scan(c, ctx, b, wide, rows)
+		return slices.DeleteFunc(found, f.excludes), end, err
+	}
 }
 
 // retryingByNumber scans the inbox's stored messages that have failed, in order of their numbers.
@@ -38,7 +53,7 @@ func (c *console) retryingByNumber(ctx context.Context, _ *box, f filter, rows i
 	page, err := c.cfg.Inbox.ListWaiting(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic, Error: f.part(), After: after, Limit: rows})
 	for _, r := range page {
 		if r.Attempts > 0 {
-			found = append(found, row{Row: msgrow.Row{
+			found = append(found, row{part: byNumber, Row: msgrow.Row{
 				Seq: r.Seq, Queue: r.Consumer, Topic: r.Envelope.Topic, MessageID: r.Envelope.Message.UUID, State: "accepted",
 				Attempts: r.Attempts, LastError: r.LastError, At: r.Envelope.DueAt,
 			}})
@@ -78,5 +93,5 @@ func (o order) deadByNumber(ctx context.Context, c *console, b *box, f filter, r
 }
 
 func deadRow(seq int64, consumer string, e outboxstore.Envelope, lastError string, diedAt time.Time) row {
-	return row{Row: msgrow.Row{Seq: seq, Queue: consumer, Topic: e.Topic, MessageID: e.Message.UUID, State: "dead", LastError: lastError, At: diedAt}}
+	return row{part: byNumber, Row: msgrow.Row{Seq: seq, Queue: consumer, Topic: e.Topic, MessageID: e.Message.UUID, State: "dead", LastError: lastError, At: diedAt}}
 }

@@ -42,7 +42,12 @@ type tab struct {
 }
 
 // Has reports whether the tab supports a filter.
-func (t tab) Has(filter string) bool { return slices.Contains(strings.Fields(t.filters), filter) }
+func (t tab) Has(filter string) bool {
+	if filter == "payload" || filter == "metadata" {
+		return t.look != nil // every list of messages can be searched
+	}
+	return slices.Contains(strings.Fields(t.filters), filter)
+}
 
 // Time returns the time that the tab shows for a row.
 func (t tab) Time(r row) time.Time {
@@ -115,7 +120,7 @@ var renamed = map[string]string{"waiting": "pending", "handled": "processed", "b
 func tabOf(b *box, state string) (tab, bool) {
 	state = strings.ToLower(state)
 	state = cmp.Or(renamed[state], state)
-	all := slices.Concat(tabs[b.name], formerTabs[b.name])
+	all := slices.Concat(tabs[b.name], formerTabs[b.name], []tab{anyTabs[b.name]})
 	i := slices.IndexFunc(all, func(t tab) bool { return t.State == state })
 	if i < 0 {
 		return all[0], state == ""
@@ -123,9 +128,12 @@ func tabOf(b *box, state string) (tab, bool) {
 	return all[i], true
 }
 
-// tabsWith returns the standard tabs, plus t if it is not one of them.
-func tabsWith(b *box, t tab) []tab {
+// tabsWith returns the standard tabs, plus t if it is not one of them. A search adds "Any state".
+func tabsWith(b *box, t tab, f filter) []tab {
 	all := tabs[b.name]
+	if f.Search.Active() {
+		all = append(slices.Clip(all), anyTabs[b.name])
+	}
 	if !slices.ContainsFunc(all, func(other tab) bool { return other.State == t.State }) {
 		return append(slices.Clip(all), t)
 	}
@@ -240,20 +248,31 @@ func (c *console) failing(ctx context.Context, b *box, f filter, rows int) ([]ro
 }
 
 func (c *console) handled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+	if f.Search.Active() { // inbox rows have no content, so scan the stored messages of the same period
+		if dayAgo := f.period.now.Add(-24 * time.Hour); f.period.from.Before(dayAgo) {
+			f.period.from = dayAgo
+		}
+		return finished("processed")(c, ctx, b, f, rows)
+	}
 	from := f.from(f.period.top())
 	return f.period.descending(b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows))
 }
 
 // walk scans a list in steps of growing size. It passes the matching rows and the cursor of every
-// step to the callback, until that returns false.
-func (c *console) walk(ctx context.Context, b *box, t tab, f filter, each func(found []row, end place) (more bool, err error)) error {
+// step to the callback, until that returns false or s reaches a limit.
+func (c *console) walk(ctx context.Context, b *box, t tab, f filter, s *searcher, each func(found []row, end place) (more bool, err error)) error {
 	for rows := pageSize + 1; ; rows = min(8*rows, t.most) {
-		found, end, err := t.look(c, ctx, b, f, rows)
+		found, end, err := t.look(c, ctx, b, f, s.reserve(rows))
 		if err != nil {
 			return err
 		}
-		found = slices.DeleteFunc(found, func(r row) bool { return r.Copied() || f.Group != "" && !fingerprint.Matches(f.Group, r.LastError) })
-		if more, err := each(found, end); err != nil || !more || end == (place{}) {
+		found = slices.DeleteFunc(found, func(r row) bool {
+			return r.Copied() && t.State != anyState || f.Group != "" && !fingerprint.Matches(f.Group, r.LastError)
+		})
+		if found, end, err = s.narrow(ctx, found, end); err != nil {
+			return err
+		}
+		if more, err := each(found, end); err != nil || !more || end == (place{}) || s.exhausted() {
 			return err
 		}
 		f.after = end
@@ -263,17 +282,19 @@ func (c *console) walk(ctx context.Context, b *box, t tab, f filter, each func(f
 // page is one page of a list.
 type page struct {
 	Rows []row
-	Next string    // the cursor of the next page, if any
-	Seen time.Time // how far the scan got, if it stopped before the page was full
+	Next string // the cursor of the next page, if any
+
+	Partial bool      // the scan stopped at a limit before the page was full
+	Seen    time.Time // how far it got, if known
 }
 
-func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, err error) {
+func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
 	began, steps := time.Now(), 0
 	// The retrying and scheduled lists must read and skip rows in other states, even without a
 	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
 	brief := (t.State == "retrying" || t.State == "scheduled") && !f.Narrow() && f.after == (place{})
-	err = c.walk(ctx, b, t, f, func(found []row, end place) (bool, error) {
-		p.Rows, p.Next, p.Seen = append(p.Rows, found...), "", time.Time{}
+	err = c.walk(ctx, b, t, f, s, func(found []row, end place) (bool, error) {
+		p = page{Rows: append(p.Rows, found...)}
 		if t.State == "retrying" {
 			p.Rows = merged(p.Rows)
 		}
@@ -283,10 +304,10 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter) (p page, er
 			return false, nil
 		}
 		if end != (place{}) {
-			p.Next, p.Seen = end.String(), end.at
+			p.Next, p.Partial, p.Seen = end.String(), true, end.at
 		}
 		steps++
-		return time.Since(began) < lookTime && (!brief || steps < briefSteps), nil
+		return s != nil || time.Since(began) < lookTime && (!brief || steps < briefSteps), nil
 	})
 	return p, err
 }
@@ -335,6 +356,15 @@ func (r row) Consumer() string {
 	return rowformat.Consumer(owner)
 }
 
+// TopicName returns the message's topic, without the suffix that marks an original in the outbox.
+func (r row) TopicName() string {
+	if r.Queue != "" {
+		return r.Topic
+	}
+	topic, _, _, _ := r.asWas()
+	return topic
+}
+
 // Copied reports whether the row is the original of an edited message.
 func (r row) Copied() bool {
 	_, _, _, copied := r.asWas()
@@ -344,7 +374,7 @@ func (r row) Copied() bool {
 // Text returns the last error. For the original of an edited message, it also names the editor.
 func (r row) Text() string {
 	if _, who, text, copied := r.asWas(); copied {
-		return fmt.Sprintf("edited by %s; last error before the edit: %s", who, text)
+		return fmt.Sprintf("edited by %s; last error before the edit: %s", editorName(who), text)
 	}
 	return msgstate.DisplayError(r.LastError)
 }

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
@@ -24,7 +25,7 @@ var templates = func() map[string]*template.Template {
 }()
 
 var functions = template.FuncMap{
-	"text": text, "sanitize": sanitize, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "bytes": size, "sentence": sentence, "boxof": boxOf,
+	"text": text, "sanitize": sanitize, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "bytes": size, "sentence": sentence, "boxof": boxOf, "url": messageURL,
 	"state": inbox.Finding.StateName, "failure": msgstate.DisplayError, "reusedRisk": func() string { return msgstate.ReusedRisk },
 }
 
@@ -50,10 +51,19 @@ func boxOf(f inbox.Finding) string {
 	return "inbox"
 }
 
-// sentence returns the description of a result of Store.Find, sanitized for display.
+// sentence returns the description of a result of Store.Find, sanitized for display. It omits the
+// first word, which the page shows as a badge.
 func sentence(f inbox.Finding) string {
-	f.LastError = msgstate.DisplayError(f.LastError)
-	return text(f.String())
+	f.LastError, f.By = msgstate.DisplayError(f.LastError), editorName(f.By)
+	return text(strings.TrimPrefix(f.String(), f.StateName()+" "))
+}
+
+// editorName returns the name to display for the stored editor of a message.
+func editorName(stored string) string {
+	if stored == rowformat.UnnamedEditor {
+		return "an unnamed console user"
+	}
+	return stored
 }
 
 // ago formats a time relative to now, such as "5 min ago" or "in 2 h".

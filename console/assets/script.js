@@ -13,6 +13,10 @@ let last = null; // the index of the last clicked checkbox
 
 all(".script").forEach((part) => { part.hidden = false; });
 
+// A URL with only a message's number stops working after a replay, so show the URL that has its ID too.
+const bookmark = document.querySelector("a[rel=bookmark]");
+if (bookmark && !location.search) history.replaceState(null, "", bookmark.href + location.hash);
+
 function move(by) {
   if (rows.length === 0) return;
   rows[here]?.classList.remove("here");

@@ -1,0 +1,57 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"html/template"
+	"net/http"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+)
+
+// messageURL returns the relative URL of a stored message. A replay changes the message's number, so
+// the URL also has its ID, and its consumer or outbox topic.
+func messageURL(f inbox.Finding) template.URL {
+	identity := query("id", f.MessageID, "consumer", f.Consumer)
+	if f.Consumer == "" {
+		identity = query("id", f.MessageID, "topic", f.Topic)
+	}
+	return template.URL(fmt.Sprintf("%s/%d?%s", boxOf(f), f.Seq, identity))
+}
+
+// URL returns the relative URL of the row's page.
+func (r row) URL() template.URL {
+	return messageURL(inbox.Finding{Seq: r.Seq, MessageID: r.MessageID, Consumer: r.Consumer(), Topic: r.TopicName()})
+}
+
+// movedURL returns the current URL of the message that r requests by a number that no longer exists.
+// That is the Find page if the message has no number. It returns errNoRow if r has no valid message ID.
+func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (template.URL, error) {
+	v := r.URL.Query()
+	l := inbox.Lookup{MessageID: v.Get("id")}
+	if l.Validate() != nil {
+		return "", errNoRow
+	}
+	found, err := c.findings(ctx, l)
+	for _, f := range found {
+		same := boxOf(f) == b.name && f.MessageID == l.MessageID && cmp.Or(f.Consumer, f.Topic) == cmp.Or(v.Get("consumer"), v.Get("topic"))
+		if same && f.Seq != 0 && f.State != inbox.StateEdited {
+			return messageURL(f), err
+		}
+	}
+	return "find?" + query("id", l.MessageID), err
+}
+
+// correlated returns the query string that lists the messages with the correlation ID in metadata.
+// It returns "" if there is no ID that a search accepts.
+func correlated(metadata map[string]string) template.URL {
+	id := metadata[delivery.CorrelationKey]
+	f := filter{State: anyState, Search: search.Query{Metadata: delivery.CorrelationKey + "=" + id}}
+	if id == "" || f.Search.Validate("", "") != nil {
+		return ""
+	}
+	return f.Query()
+}

@@ -1,0 +1,40 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+)
+
+// anyState names the list of all stored messages, for a search whose user does not know the state.
+const anyState = "any"
+
+// anyTabs holds that list for the inbox and the outbox. It has no actions, because they depend on the state.
+var anyTabs = map[string]tab{
+	"inbox":  {anyState, "Any state", "Due or finished", newest, searchStep, "consumer topic error", nil},
+	"outbox": {anyState, "Any state", "Due or finished", newest, searchStep, "topic error", nil},
+}
+
+// newest scans the stored messages in any state, highest number first.
+func newest(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+	found, end, err := b.list(ctx, b.name+"_newest", cmp.Or(f.after.seq, math.MaxInt64), rows)
+	for i, r := range found {
+		if r.At.Unix() == 0 || r.Copied() { // the column does not hold a finish time
+			found[i].At = time.Time{}
+		}
+	}
+	if len(found) == rows {
+		end = found[rows-1].place()
+	}
+	return slices.DeleteFunc(found, f.excludes), end, err
+}
+
+// Label returns the state name that the list of all stored messages shows.
+func (r row) Label() string {
+	if r.Copied() {
+		return "original"
+	}
+	return cmp.Or(r.Hold, r.finding().StateName())
+}

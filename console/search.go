@@ -1,0 +1,112 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+)
+
+const (
+	// searchRows and searchBytes limit the search of one request.
+	searchRows, searchBytes = 50_000, 64 << 20
+	// searchStep is the most rows that a search lists before it reads their contents.
+	searchStep = 1_000
+)
+
+// searcher applies the payload and metadata filters during one request, and enforces its limits.
+// It is nil if the request has neither filter. Use it outside a transaction, so that Config.Payload
+// does not hold a connection.
+type searcher struct {
+	query    search.Query
+	reader   *search.Reader
+	redact   func(detail) (string, error) // nil without Config.Payload
+	deadline time.Time
+
+	rows, bytes int // scanned so far
+
+	Searched   int // messages whose content was read
+	Unreadable int // messages for which Config.Payload panicked
+}
+
+// newSearcher returns a searcher that stops after the time limit, or nil if f needs none.
+func newSearcher(c *console, b *box, f filter, limit time.Duration) *searcher {
+	if !f.Search.Active() {
+		return nil
+	}
+	s := &searcher{query: f.Search, reader: b.contents, deadline: time.Now().Add(limit)}
+	if c.cfg.Payload != nil {
+		s.redact = c.redacted
+	}
+	return s
+}
+
+// reserve returns the number of rows that the next step may scan, which is at most rows.
+func (s *searcher) reserve(rows int) int {
+	if s != nil {
+		rows = max(1, min(rows, searchStep, searchRows-s.rows))
+		s.rows += rows
+	}
+	return rows
+}
+
+// exhausted reports whether the request must not start another step.
+func (s *searcher) exhausted() bool { return s != nil && (s.rows >= searchRows || s.mustStop()) }
+
+// mustStop reports whether the request must not read another message.
+func (s *searcher) mustStop() bool { return s.bytes >= searchBytes || time.Now().After(s.deadline) }
+
+// narrow returns the matches among the rows of a step, and the cursor that continues the search.
+// It reads at least one message, so every request advances.
+func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches []row, _ place, _ error) {
+	if s == nil {
+		return rows, end, nil
+	}
+	rows = slices.DeleteFunc(rows, func(r row) bool { return r.Seq == 0 })
+	seqs := make([]int64, len(rows))
+	for i, r := range rows {
+		seqs[i] = r.Seq
+	}
+	read := 0
+	for m, err := range s.reader.Messages(ctx, seqs) {
+		if err != nil {
+			return nil, place{}, err
+		}
+		if s.matches(m) {
+			matches = append(matches, rows[read])
+		}
+		s.bytes += len(m.Payload) + len(m.Metadata)
+		if read++; read < len(rows) && s.mustStop() {
+			end = rows[read-1].place()
+			break
+		}
+	}
+	s.Searched += read
+	return matches, end, nil
+}
+
+// matches compares only content that the user can see.
+func (s *searcher) matches(m search.Message) bool {
+	if !s.query.MatchesMetadata(m) {
+		return false
+	}
+	if s.redact != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
+		text, err := s.redact(detail{row{Row: m.Row}, msgrow.Details{Metadata: m.Metadata, Payload: m.Payload}})
+		if err != nil {
+			s.Unreadable++
+			return false
+		}
+		m.Payload = []byte(text)
+	}
+	return s.query.MatchesPayload(m.Payload)
+}
+
+// Caveat explains an empty result.
+func (s *searcher) Caveat() string {
+	if s.redact != nil {
+		return search.Caveat + " This console searches payloads as it displays them, so decoded text can match, and redacted text cannot."
+	}
+	return search.Caveat
+}
