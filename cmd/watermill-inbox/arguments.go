@@ -14,7 +14,8 @@ import (
 // cleanArguments removes the carriage returns and byte order marks that arguments get from a script or
 // list that was saved on Windows. It runs before cobra, which could not parse such a command, flag or number.
 //
-// Selectors and the names of existing files are not changed, because the cleaned value could name other data.
+// Selectors, search text and the names of existing files are not changed, because the cleaned value could
+// name other data.
 func cleanArguments(root *cobra.Command, typed []string) (args []string, selectors []messages.Selector, _ error) {
 	args = make([]string, len(typed))
 	for i, arg := range typed {
@@ -35,7 +36,7 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 		if selects {
 			selectors = append(selectors, selector)
 		}
-		if selects || v.namesFile() {
+		if selects || messages.IsSearchFlag(cmd, v.flag) || v.namesFile() {
 			args[v.index] = v.prefix + v.text
 		}
 	}

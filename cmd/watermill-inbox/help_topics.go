@@ -28,7 +28,8 @@ command-line arguments. Errors and logs redact the connection string of a databa
 A script or list that was saved on Windows can add a trailing carriage return or a byte order mark to
 an argument. The program removes them, unless the argument names an existing file or selects stored
 data: an ID, key, tenant, consumer, topic or error text. It rejects such a selector with exit code 2,
-unless the database has the value as typed.
+unless the database has the value as typed. It always rejects such a value in the search flags
+--payload-contains and --metadata.
 
 In a URL, percent-encode % and other special characters as %XX. In the MySQL driver's format, write
 the password without encoding. A mysql:// URL accepts that driver's parameters.

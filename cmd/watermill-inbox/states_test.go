@@ -92,7 +92,7 @@ func TestOutboxListAcceptsStandardStateNames(t *testing.T) {
 	require.JSONEq(t, `{"messages": []}`, e.ok(t, "outbox", "list", "--state", "retrying", "--topic", "other", "--json"))
 	r := e.run(t, "outbox", "list", "--state", "processed")
 	require.Equal(t, exitUsage, r.code)
-	require.Contains(t, r.stderr, "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled or edited")
+	require.Contains(t, r.stderr, "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled, edited or any")
 	require.Contains(t, r.stderr, "use --state published")
 }
 

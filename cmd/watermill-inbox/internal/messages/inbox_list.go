@@ -14,9 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-const inboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, processed, canceled or edited"
+const inboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, processed, canceled, edited or any"
 
 func inboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
@@ -35,12 +36,13 @@ func inboxListCommand(app *cli.App) *cobra.Command {
   processed  messages that were handled
   canceled   messages that were canceled, or erased before they were handled
   edited     the original versions of edited messages
+  any        all stored messages
 
-The lists from pending to edited have only messages that the inbox stores. They omit messages that
+The lists from pending to any have only messages that the inbox stores. They omit messages that
 are handled directly from a broker; use "find" or the console for those. These lists do not accept
 --group or --older-than. Each page of an unfinished state reads the numbers of the whole backlog.
-The processed list reads the table in order until the page is full, which is slow with a filter that
-rarely matches.
+The lists processed and any read the table in order until the page is full, which is slow with a
+filter that rarely matches.
 
 Each message that the inbox stores has a number, which the other inbox commands take as an argument.
 If the broker will redeliver a message, the inbox stores only a record of its failure. Such messages
@@ -55,9 +57,10 @@ Two older values of --state overlap with retrying:
              - messages from a broker that were stored because of an ordering key or a pause
   failing    the last recorded failure of each retrying message, most recent first, without numbers
 
---after cannot be used with --state failing.`,
+--after, --payload-contains and --metadata cannot be used with --state failing. A search omits
+messages without a number, because the inbox does not store their payload or metadata.` + searchHelp,
 	}
-	filter := addInboxFilterFlags(cmd)
+	filter, query := addInboxFilterFlags(cmd), addSearchFlags(cmd)
 	var state string
 	var after int64
 	var limit int
@@ -75,8 +78,11 @@ Two older values of --state overlap with retrying:
 			if after != 0 {
 				return cli.Usagef("--after cannot be used with --state failing, which lists no message numbers; use --state retrying, or --limit and filters")
 			}
+			if query.Active() {
+				return cli.Usagef("--payload-contains and --metadata cannot be used with --state failing, whose records have no payload or metadata; use --state retrying")
+			}
 			list = listFailing
-		case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited:
+		case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
 			if f := filter(); f.Group != "" || f.Age != 0 {
 				return cli.Usagef("--group and --older-than select failures, so they cannot be used with --state %s; use --consumer, --topic or --error", state)
 			}
@@ -93,14 +99,27 @@ Two older values of --state overlap with retrying:
 			f := filter()
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)
 			f.After, f.Limit = after, limit
-			return list(ctx, app, db, f)
+			s := newSearcher(app, db, optional.Inbox, *query)
+			return s.explainList(ctx, strings.ToLower(state), list(ctx, app, db, f, s))
 		})
 	}
 	return cmd
 }
 
-func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
-	rows, err := db.Inbox.ListDead(ctx, f)
+// listInbox returns one page of the rows of list that match f and s.
+func listInbox[Row any](ctx context.Context, s *searcher, f inboxstore.DeadFilter,
+	list func(context.Context, inboxstore.DeadFilter) ([]Row, error), seq func(Row) int64,
+) ([]Row, error) {
+	return listMatches(ctx, s, f.After, f.Limit, seq, func(after int64, limit int) ([]Row, error) {
+		f.After, f.Limit = after, limit
+		return list(ctx, f)
+	})
+}
+
+func waitingSeq(row inboxstore.WaitingRow) int64 { return row.Seq }
+
+func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
+	rows, err := listInbox(ctx, s, f, db.Inbox.ListDead, func(row inboxstore.DeadRow) int64 { return row.Seq })
 	if err != nil {
 		return err
 	}
@@ -117,7 +136,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	if len(rows) == f.Limit {
 		noteNextPage(app, rows[len(rows)-1].Seq)
 	}
-	if err != nil || len(rows) > 0 || f.After != 0 {
+	if err != nil || len(rows) > 0 || f.After != 0 || s != nil {
 		return err
 	}
 	f.Limit = 1
@@ -135,8 +154,8 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	return err
 }
 
-func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
-	rows, err := db.Inbox.ListWaiting(ctx, f)
+func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
+	rows, err := listInbox(ctx, s, f, db.Inbox.ListWaiting, waitingSeq)
 	if err != nil {
 		return err
 	}
@@ -146,18 +165,20 @@ func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 // listRetrying prints a page of the retrying messages that the inbox stores, ordered by number. If
 // the page has room left, it adds failed messages that are not stored and that the broker will
 // redeliver.
-func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
-	var rows []inboxstore.WaitingRow
-	err := eachWaiting(ctx, db, f, func(row inboxstore.WaitingRow) bool {
-		if row.Attempts > 0 { // excludes replayed, blocked and paused messages
-			rows = append(rows, row)
-		}
-		return len(rows) < f.Limit
-	})
+func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
+	rows, err := listInbox(ctx, s, f, func(ctx context.Context, f inboxstore.DeadFilter) (rows []inboxstore.WaitingRow, err error) {
+		err = eachWaiting(ctx, db, f, func(row inboxstore.WaitingRow) bool {
+			if row.Attempts > 0 { // excludes replayed, blocked and paused messages
+				rows = append(rows, row)
+			}
+			return len(rows) < f.Limit
+		})
+		return rows, err
+	}, waitingSeq)
 	if err != nil {
 		return err
 	}
-	if len(rows) == f.Limit {
+	if len(rows) == f.Limit || s != nil { // a search cannot match a message that is not stored
 		return showRetries(ctx, app, db, rows, nil, f.Limit)
 	}
 	unstored, more, err := unstoredFailures(ctx, db, f, rows)
@@ -251,7 +272,7 @@ func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inbo
 	return err
 }
 
-func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
+func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, _ *searcher) error {
 	rows, err := db.Inbox.Failing(ctx, f)
 	if err != nil {
 		return err

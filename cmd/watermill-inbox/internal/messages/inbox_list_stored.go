@@ -22,16 +22,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// storedList lists the stored inbox messages with a state name.
+// storedList lists the stored inbox messages with a state name, or all of them for stateAny.
 type storedList string
 
-func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
-	found, err := l.read(ctx, app, db, f)
+func (l storedList) includes(m inbox.Finding) bool {
+	return l == stateAny || m.StateName() == string(l)
+}
+
+func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
+	found, err := l.read(ctx, app, db, f, s)
 	if err != nil {
 		return err
 	}
 	err = app.Print(newListJSON(convert(found, newFindingJSON)), func(w io.Writer) {
-		timeHeading := cmp.Or(map[storedList]string{stateProcessed: "PROCESSED AT", stateCanceled: "CANCELED AT", stateEdited: "EDITED AT"}[l], "DUE AT")
+		timeHeading := cmp.Or(map[storedList]string{stateProcessed: "PROCESSED AT", stateCanceled: "CANCELED AT", stateEdited: "EDITED AT", stateAny: "TIME"}[l], "DUE AT")
 		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", timeHeading, "LAST ERROR")
 		for _, m := range found {
 			output.Row(w, m.Seq, m.StateName(), m.Consumer, m.Topic, m.MessageID, m.Attempts, output.Time(m.At), errorCell(m.LastError))
@@ -43,7 +47,7 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 	return err
 }
 
-func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) (found []inbox.Finding, err error) {
+func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) (found []inbox.Finding, err error) {
 	progress, read := app.NewProgress("read"), 0
 	for page, err := range l.pages(ctx, db, f.After) {
 		if err != nil {
@@ -53,28 +57,38 @@ func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f i
 		if page, err = l.candidates(ctx, db, f, page); err != nil {
 			return nil, err
 		}
-		for _, row := range page {
-			if row, err = current(ctx, db, row); err != nil {
+		for stored, err := range matching(ctx, s, page, func(m inbox.Finding) int64 { return m.Seq }) {
+			if err != nil {
 				return nil, err
 			}
-			if row.StateName() != string(l) {
+			row, err := current(ctx, db, stored)
+			if err != nil {
+				return nil, err
+			}
+			if !l.includes(row) {
 				continue
 			}
+			if row.Seq == 0 { // Find omits the row, but it is stored
+				row = stored
+			}
+			s.addListed(row.Seq)
 			if found = append(found, row); len(found) == f.Limit {
 				return found, nil
 			}
 		}
-		progress.Report(int64(read), 0)
+		if s == nil || len(page) == 0 { // otherwise s has reported the progress
+			progress.Report(int64(read), 0)
+		}
 	}
 	return found, nil
 }
 
 // pages yields the rows that can have the list's state, in order of their numbers. Most rows are
-// processed, so only that list reads the table itself.
+// processed, so only the lists that include those read the table itself.
 func (l storedList) pages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
 	statements := optional.New(db.UnitOfWork, "state.sql")
 	return func(yield func([]inbox.Finding, error) bool) {
-		for l == stateProcessed {
+		for l == stateProcessed || l == stateAny {
 			page, err := optional.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
 			if !yield(slices.Clone(page), err) || len(page) < inboxstore.MaxPage {
 				return
@@ -144,7 +158,7 @@ func (l storedList) candidates(ctx context.Context, db *database.DB, f inboxstor
 			}
 		}
 	}
-	return slices.DeleteFunc(page, func(m inbox.Finding) bool { return m.StateName() != string(l) }), optional.IgnoreUnsupported(err)
+	return slices.DeleteFunc(page, func(m inbox.Finding) bool { return !l.includes(m) }), optional.IgnoreUnsupported(err)
 }
 
 // current returns the result of Find for a stored row, or the zero value if there is none. A

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
 func inboxReplayCommand(app *cli.App) *cobra.Command {
@@ -148,7 +149,7 @@ To see which messages --all selects, run "inbox list --state waiting".`,
 
 func inboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
-	filter := addInboxFilterFlags(cmd)
+	filter, query := addInboxFilterFlags(cmd), addSearchFlags(cmd)
 	var all bool
 	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -162,7 +163,7 @@ func inboxOperationCommand(app *cli.App, use, short, long string, newOperation f
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)
-			o.pagesByNumber = true
+			o.pagesByNumber, o.search = true, newSearcher(app, db, optional.Inbox, *query)
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()

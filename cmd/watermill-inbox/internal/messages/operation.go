@@ -32,6 +32,8 @@ type operation struct {
 	lastFirst bool
 	// pagesByNumber is true if list can start after any number.
 	pagesByNumber bool
+	// search, if not nil, narrows the rows of list.
+	search *searcher
 	// list returns the next page of rows that match the filter.
 	list        func(ctx context.Context, after int64) ([]rowStatus, error)
 	read        func(ctx context.Context, seq int64) (rowStatus, error)
@@ -92,7 +94,11 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		selected.reused, total.Skipped = o.skipReused(app, selected.reused)
 	}
 	if total.Asked == 0 {
-		if total.Skipped == 0 {
+		switch {
+		case total.Skipped > 0:
+		case o.search != nil:
+			o.search.explainEmpty(o.wanted)
+		default:
 			app.Notef("No %s messages match.", o.wanted)
 		}
 		return showChanged(app, o, total)

@@ -45,9 +45,12 @@ func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*
 		if err != nil || len(page) == 0 {
 			return s, err
 		}
-		for _, row := range page {
-			switch after = row.seq; {
-			case o.onlyFailed() && !row.failed:
+		after = page[len(page)-1].seq
+		page = slices.DeleteFunc(page, func(row rowStatus) bool { return o.onlyFailed() && !row.failed })
+		for row, err := range matching(ctx, o.search, page, func(row rowStatus) int64 { return row.seq }) {
+			switch {
+			case err != nil:
+				return s, err
 			case o.guardsReused && row.reused:
 				s.reused = append(s.reused, row)
 			default:
@@ -129,13 +132,19 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 	if !o.pagesByNumber {
 		return page[:maxReadSingly], nil
 	}
-	rows, err := o.list(ctx, page[0]-1)
-	for _, row := range rows {
-		if _, selected := slices.BinarySearch(page, row.seq); selected && o.accepts(row) {
-			seqs = append(seqs, row.seq)
+	for after := page[0] - 1; ; {
+		rows, err := o.list(ctx, after)
+		for _, row := range rows {
+			if _, selected := slices.BinarySearch(page, row.seq); selected && o.accepts(row) {
+				seqs = append(seqs, row.seq)
+			}
 		}
+		// The matches of a search can span many pages of the list.
+		if err != nil || o.search == nil || len(rows) == 0 || rows[len(rows)-1].seq >= page[len(page)-1] {
+			return seqs, err
+		}
+		after = rows[len(rows)-1].seq
 	}
-	return seqs, err
 }
 
 // skippedRows holds the first rows that an operation does not apply to, and counts the others.

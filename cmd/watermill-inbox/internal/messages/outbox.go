@@ -29,6 +29,7 @@ func OutboxCommand(app *cli.App) *cobra.Command {
 Commands identify a message by its number, which "outbox list" and "find" show.`
 	cmd.Example = cli.Examples(
 		"outbox list --state dead", "List dead messages and their errors",
+		"outbox list --metadata correlation_id=42", "Find the messages with a correlation ID",
 		"outbox show 17", "Show message number 17",
 		"outbox requeue --topic invoices", "Requeue the dead messages of a topic after fixing the cause",
 		"outbox cancel --id timeout-4711", "Cancel a scheduled message by its ID",
@@ -54,8 +55,8 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	}
 }
 
-// outboxFilterFlags lists the flags that addOutboxFilterFlags defines.
-var outboxFilterFlags = []string{"topic", "tenant", "ordering-key", "error", "group", "older-than"}
+// outboxFilterFlags lists the flags that addOutboxFilterFlags and addSearchFlags define.
+var outboxFilterFlags = []string{"topic", "tenant", "ordering-key", "error", "group", "older-than", payloadFlag, metadataFlag}
 
 // outboxJSON is the JSON form of an outbox row.
 type outboxJSON struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -25,7 +26,7 @@ type outboxSelection struct {
 }
 
 var outboxSelections = map[string]outboxSelection{
-	"":             {states: []outboxstore.State{""}},
+	stateAny:       {states: []outboxstore.State{""}},
 	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // the stored state, which scripts rely on
 	stateBlocked:   {[]outboxstore.State{outboxstore.Pending}, inState(stateBlocked)},
 	statePaused:    {[]outboxstore.State{outboxstore.Pending}, inState(statePaused)},
@@ -44,7 +45,7 @@ func inState(state string) func(rowStatus) bool {
 	return func(s rowStatus) bool { return s.state == state }
 }
 
-const outboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled or edited"
+const outboxStates = "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled, edited or any"
 
 func outboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
@@ -63,18 +64,20 @@ func outboxListCommand(app *cli.App) *cobra.Command {
   published   messages that the broker has accepted (alias: forwarded)
   canceled    messages that were canceled, or erased before they were published
   edited      the original versions of edited messages
+  any         all messages
 
 Without --state, all messages are listed. The canceled list reads the table in order until the page
-is full, which is slow if few messages match.`,
+is full, which is slow if few messages match.` + searchHelp,
 	}
-	filter := addOutboxFilterFlags(cmd)
+	filter, query := addOutboxFilterFlags(cmd), addSearchFlags(cmd)
 	var state string
 	var after int64
 	var limit int
 	cmd.Flags().StringVar(&state, "state", "", "filter by state: "+outboxStates)
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		selection, known := outboxSelections[strings.ToLower(state)]
+		name := cmp.Or(strings.ToLower(state), stateAny)
+		selection, known := outboxSelections[name]
 		if !known {
 			hint := ""
 			if strings.EqualFold(state, stateProcessed) {
@@ -86,11 +89,13 @@ is full, which is slow if few messages match.`,
 			return err
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			f := filter()
-			f.After, f.Limit = after, limit
-			rows, err := selection.list(ctx, db, f)
+			f, s := filter(), newSearcher(app, db, optional.Outbox, *query)
+			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, func(after int64, limit int) ([]outboxRow, error) {
+				f.After, f.Limit = after, limit
+				return selection.list(ctx, db, f)
+			})
 			if err != nil {
-				return err
+				return s.explainList(ctx, name, err)
 			}
 			list := convert(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, false, false) })
 			if err := app.Print(newListJSON(list), func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
@@ -99,7 +104,7 @@ is full, which is slow if few messages match.`,
 			if len(rows) == limit {
 				noteNextPage(app, rows[len(rows)-1].Seq)
 			}
-			return nil
+			return s.explainList(ctx, name, nil)
 		})
 	}
 	return cmd

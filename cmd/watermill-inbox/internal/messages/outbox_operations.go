@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -53,7 +54,7 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 
 func outboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
-	filter := addOutboxFilterFlags(cmd)
+	filter, query := addOutboxFilterFlags(cmd), addSearchFlags(cmd)
 	var all bool
 	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -66,7 +67,7 @@ func outboxOperationCommand(app *cli.App, use, short, long string, newOperation 
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
-			o.pagesByNumber = true
+			o.pagesByNumber, o.search = true, newSearcher(app, db, optional.Outbox, *query)
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()

@@ -38,8 +38,8 @@ the original versions of edited messages, are never sent.
 The command changes 1,000 messages at a time. To keep newer messages from being published in
 between, pause the topic first.
 
-Select the messages by number or with --since. A second run also selects the messages that the first
-run has sent.`,
+Select the messages by number or with --since, which --topic, --payload-contains and --metadata can
+narrow. A second run also selects the messages that the first run has sent.`,
 		Example: cli.Examples(
 			"outbox republish --since 1h", "Send the messages of the last hour again",
 			"outbox republish 17", "Send message number 17 again",
@@ -47,6 +47,7 @@ run has sent.`,
 	}
 	since := cmd.Flags().String("since", "", "select messages published since this time: an age such as 90m, or a time such as 2026-03-02T10:00:00Z")
 	topic := cmd.Flags().String("topic", "", "limit --since to this topic")
+	query := addSearchFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		selection := publishedSince{topic: *topic}
@@ -55,6 +56,8 @@ run has sent.`,
 			return err
 		case (len(seqs) > 0) == cmd.Flags().Changed("since"), len(seqs) > 0 && hasTopic:
 			return cli.Usagef("specify either message numbers, or --since with an optional --topic; see %s --help", cmd.CommandPath())
+		case len(seqs) > 0 && query.Active():
+			return cli.Usagef("message numbers cannot be combined with --payload-contains or --metadata; use --since")
 		case hasTopic && textProblem(*topic) != "":
 			return cli.Usagef("--topic %s", textProblem(*topic))
 		case len(seqs) == 0:
@@ -68,6 +71,7 @@ run has sent.`,
 				accepts: func(s rowStatus) bool { return s.state == statePublished && !s.erased },
 				apply:   db.Outbox.Republish,
 				warning: republishWarning,
+				search:  newSearcher(app, db, optional.Outbox, *query),
 				read:    func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) },
 				list: func(ctx context.Context, after int64) ([]rowStatus, error) {
 					if after > 0 { // the first page has all rows

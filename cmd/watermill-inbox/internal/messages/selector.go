@@ -100,8 +100,8 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	}
 	f := inboxstore.DeadFilter{Topic: s.valueOf("topic"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1}
 	switch state := strings.ToLower(s.flag("state")); state {
-	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited:
-		return nonEmpty(storedList(state).read(ctx, app, db, f))
+	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
+		return nonEmpty(storedList(state).read(ctx, app, db, f, nil))
 	}
 	dead, deadErr := db.Inbox.ListDead(ctx, f)
 	waiting, waitingErr := db.Inbox.ListWaiting(ctx, f)

@@ -32,6 +32,9 @@ const (
 	stateEdited    = "edited" // the original version of an edited message
 )
 
+// stateAny is the value of --state that lists all stored messages.
+const stateAny = "any"
+
 // rowStatus is the state of a numbered row, with the facts that decide which commands can change it.
 type rowStatus struct {
 	seq      int64

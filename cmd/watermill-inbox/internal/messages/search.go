@@ -1,0 +1,213 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+const (
+	payloadFlag  = "payload-contains"
+	metadataFlag = "metadata"
+)
+
+// searchHelp ends the help of both lists.
+const searchHelp = `
+
+--payload-contains and --metadata search the stored messages that the state and the other filters
+select. The text is literal and case-sensitive. A JSON payload also matches with its escapes decoded,
+and with or without a space after its colons. Encrypted or compressed payloads cannot be searched.
+
+A search uses no index. It reads messages until it has --limit matches, and reports its progress on
+standard error. If you interrupt it, it reports its matches and the value of --after that continues it.`
+
+// searchText holds each value that a search flag was given.
+type searchText []string
+
+func (*searchText) Type() string { return "string" }
+
+// Set never fails, because the flag parser would quote the text in its error.
+func (t *searchText) Set(text string) error {
+	*t = append(*t, text)
+	return nil
+}
+
+// String hides the text from the audit line.
+func (t *searchText) String() string {
+	if len(*t) == 0 {
+		return ""
+	}
+	return "[hidden]"
+}
+
+// parse returns the text, or "" if the flag is not set.
+func (t *searchText) parse(flag string) (string, error) {
+	switch values := *t; {
+	case len(values) == 0:
+		return "", nil
+	case len(values) > 1:
+		return "", cli.Usagef("--%s is set %d times; set it once", flag, len(values))
+	case values[0] == "": // an unset variable in a script would select everything
+		return "", cli.Usagef("--%s is empty; set a value, or omit the flag", flag)
+	case values[0] != cli.RemoveStray(values[0]):
+		return "", cli.Usagef("--%s has a trailing carriage return or a byte order mark; save the script or list as plain UTF-8 with LF line endings", flag)
+	default:
+		return values[0], nil
+	}
+}
+
+// IsSearchFlag reports whether a flag of cmd takes search text. The --metadata of edit does not.
+func IsSearchFlag(cmd *cobra.Command, flag string) bool {
+	return (flag == payloadFlag || flag == metadataFlag) && cmd.Flag(payloadFlag) != nil
+}
+
+// addSearchFlags defines the search flags. The query is valid when cmd runs.
+func addSearchFlags(cmd *cobra.Command) *search.Query {
+	var payload, metadata searchText
+	cmd.Flags().Var(&payload, payloadFlag, "filter by literal, case-sensitive text in the payload")
+	cmd.Flags().Var(&metadata, metadataFlag, "filter by a whole metadata entry, as KEY=VALUE")
+	var q search.Query
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		if q.Payload, err = payload.parse(payloadFlag); err != nil {
+			return err
+		}
+		if q.Metadata, err = metadata.parse(metadataFlag); err != nil {
+			return err
+		}
+		if err := q.Validate("--"+payloadFlag, "--"+metadataFlag); err != nil {
+			return cli.Usagef("%w", err)
+		}
+		return nil
+	}
+	return &q
+}
+
+// searcher applies a query to rows in order of their numbers. A nil searcher matches every row.
+type searcher struct {
+	app      *cli.App
+	box      optional.Box
+	query    search.Query
+	reader   *search.Reader
+	progress *cli.Progress
+
+	searched int
+	last     int64   // the number of the last searched row
+	listed   []int64 // the matches of a list, which has at most one page
+}
+
+// newSearcher returns nil if q is empty.
+func newSearcher(app *cli.App, db *database.DB, box optional.Box, q search.Query) *searcher {
+	if !q.Active() {
+		return nil
+	}
+	return &searcher{app: app, box: box, query: q, reader: search.NewReader(db.UnitOfWork, box), progress: app.NewProgress("searched")}
+}
+
+// matching yields the rows of page that match. seq returns a row's number. An error ends the sequence.
+func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Row) int64) iter.Seq2[Row, error] {
+	return func(yield func(Row, error) bool) {
+		if s == nil {
+			for _, row := range page {
+				if !yield(row, nil) {
+					break
+				}
+			}
+			return
+		}
+		i := 0
+		for m, err := range s.reader.Messages(ctx, convert(page, seq)) {
+			row := page[i]
+			if err != nil {
+				yield(row, err)
+				return
+			}
+			if s.query.MatchesMetadata(m) && s.query.MatchesPayload(m.Payload) && !yield(row, nil) {
+				return
+			}
+			i++
+			s.searched, s.last = s.searched+1, seq(row)
+			s.progress.Report(int64(s.searched), 0)
+		}
+	}
+}
+
+// listMatches returns the first limit matches after the number after. list returns the first limit
+// candidates after a number, and fewer only at the end.
+func listMatches[Row any](ctx context.Context, s *searcher, after int64, limit int, seq func(Row) int64,
+	list func(after int64, limit int) ([]Row, error),
+) (rows []Row, _ error) {
+	if s == nil {
+		return list(after, limit)
+	}
+	for {
+		page, err := list(after, outboxstore.MaxPage)
+		if err != nil {
+			return nil, err
+		}
+		for row, err := range matching(ctx, s, page, seq) {
+			if err != nil {
+				return nil, err
+			}
+			s.addListed(seq(row))
+			if rows = append(rows, row); len(rows) == limit {
+				return rows, nil
+			}
+		}
+		if len(page) < outboxstore.MaxPage {
+			return rows, nil
+		}
+		after = seq(page[len(page)-1])
+	}
+}
+
+// addListed records a row of the list's result, for explainList.
+func (s *searcher) addListed(seq int64) {
+	if s != nil {
+		s.listed = append(s.listed, seq)
+	}
+}
+
+// explainList explains a list that is empty or has failed with err, and returns the command's error.
+func (s *searcher) explainList(ctx context.Context, state string, err error) error {
+	switch {
+	case s == nil:
+		return err
+	case err == nil:
+		if len(s.listed) == 0 {
+			s.explainEmpty(state)
+		}
+		return nil
+	case s.searched > 0:
+		numbers := strings.Join(convert(s.listed, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
+		s.app.Notef("The search stopped after %s. Numbers of the matches so far: %s. To continue, add --after %d",
+			s.describe(state), cmp.Or(numbers, "none"), s.last)
+	}
+	return cmp.Or(ctx.Err(), err) // an interrupt also causes driver errors
+}
+
+// explainEmpty reports the extent and the limits of a search without a match.
+func (s *searcher) explainEmpty(state string) {
+	s.app.Notef("Searched %s and found no match.", s.describe(state))
+	if state != stateAny {
+		s.app.Notef(`To search every state, run "watermill-inbox %s list --state any" with the same search flags.`, s.box)
+	}
+	s.app.Notef("%s", search.Caveat)
+}
+
+// describe returns a text such as "3 dead inbox messages".
+func (s *searcher) describe(state string) string {
+	if state == stateAny {
+		state = "stored"
+	}
+	return pluralize(s.searched, state+" "+string(s.box)+" messages")
+}
