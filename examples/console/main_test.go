@@ -20,7 +20,7 @@ func TestEveryStateIsThere(t *testing.T) {
 	defer cancel()
 	addresses, ended := make(chan string, 1), make(chan error, 1)
 	go func() {
-		ended <- run(ctx, "127.0.0.1:0", 5*time.Millisecond, func(address, _ string) { addresses <- address })
+		ended <- run(ctx, "127.0.0.1:0", 100*time.Millisecond, func(address, _ string) { addresses <- address })
 	}()
 	var address string
 	select {

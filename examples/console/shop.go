@@ -3,9 +3,10 @@ package main
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/fnv"
+	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -31,6 +32,9 @@ const (
 	orders   = "orders_placed"
 	invoices = "invoices"      // the broker rejects this topic
 	reports  = "reports.sales" // this topic starts paused
+
+	firstOrder    = 501
+	startupOrders = 30 // placed immediately, so that the console has failures to show
 )
 
 func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
@@ -49,21 +53,25 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.router.AddConsumerHandler("billing", orders, broker, func(msg *message.Message) error {
-		switch fate := fate("billing", msg.UUID, 20); fate {
-		case 0, 1:
-			return middleware.Permanent(fmt.Errorf("order %s: rate is missing", msg.Metadata["order"]))
-		case 2:
-			return fmt.Errorf("payment service: 503 after %d ms", 100*len(msg.Metadata["order"])+17)
+	s.router.AddConsumerHandler("billing", orders, broker, onOrder(func(event orderPlaced) error {
+		switch {
+		case event.Currency != "EUR": // fails until the payload is edited
+			return middleware.Permanent(fmt.Errorf("order %d: currency is %s, want EUR", event.Order, event.Currency))
+		case event.Order%20 == 2: // fails on every attempt
+			return fmt.Errorf("payment service: 503 after %d ms", 300+event.Order%97)
 		}
 		return nil
-	})
-	s.router.AddConsumerHandler("mailing", orders, broker, func(msg *message.Message) error {
-		if fate("mailing", msg.UUID, 30) == 0 {
-			return middleware.Permanent(errors.New("no customer " + watermill.NewUUID()))
+	}))
+	// To simulate a bug that has since been fixed, the first 20 orders fail once. A replay succeeds.
+	var failed sync.Map
+	s.router.AddConsumerHandler("mailing", orders, broker, onOrder(func(event orderPlaced) error {
+		if event.Order < firstOrder+20 {
+			if _, replayed := failed.LoadOrStore(event.Order, true); !replayed {
+				return middleware.Permanent(errors.New("mail template is missing"))
+			}
 		}
 		return nil
-	})
+	}))
 	// This consumer starts paused, so its messages wait in the inbox.
 	s.router.AddConsumerHandler("loyalty", orders, broker, func(*message.Message) error { return nil })
 	// Parcels are accepted into the durable inbox. The handler is slow, so it runs under a lease
@@ -89,11 +97,16 @@ func (s *shop) pause(ctx context.Context) error {
 
 // open runs the shop until ctx is canceled.
 func (s *shop) open(ctx context.Context, every time.Duration) error {
+	for i := range startupOrders {
+		if err := s.place(ctx, firstOrder+i); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
 	closed := make(chan error, 1)
 	go func() { closed <- s.router.Run(ctx) }()
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	for order := 1; ; order++ {
+	for order := firstOrder + startupOrders; ; order++ {
 		select {
 		case err := <-closed:
 			return err
@@ -109,9 +122,14 @@ func (s *shop) open(ctx context.Context, every time.Duration) error {
 // or two parcels. The reminders and half of the parcels can be canceled or rescheduled. Each message
 // has a tenant, from customer-0 to customer-9, whose data can be erased.
 func (s *shop) place(ctx context.Context, order int) error {
+	currency := "EUR"
+	if order%10 == 6 {
+		currency = "EURO" // billing rejects this typo
+	}
 	event := func(topic string) outboxstore.Envelope {
-		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, `{"order":%d,"total":%d.50,"currency":"EUR"}`, order, 10+order%90))
+		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, `{"order":%d,"total":%d.50,"currency":%q}`, order, 10+order%90, currency))
 		msg.Metadata.Set("order", fmt.Sprint(order))
+		msg.Metadata.Set("correlation_id", fmt.Sprint("order-", order))
 		return outboxstore.Envelope{Topic: topic, Message: msg, Tenant: fmt.Sprint("customer-", order%10), Source: "shop", ContentType: "application/json"}
 	}
 	staged := []outboxstore.Envelope{event(orders)}
@@ -132,12 +150,21 @@ func (s *shop) place(ctx context.Context, order int) error {
 	return err
 }
 
-// fate returns a pseudo-random number in [0, of). It depends only on the consumer and the message
-// ID, so a failing message fails on every delivery.
-func fate(consumer, id string, of uint32) uint32 {
-	hash := fnv.New32a()
-	_, _ = hash.Write([]byte(consumer + id))
-	return hash.Sum32() % of
+// orderPlaced has the payload fields that the consumers read.
+type orderPlaced struct {
+	Order    int    `json:"order"`
+	Currency string `json:"currency"`
+}
+
+// onOrder returns a handler that decodes the payload and calls handle.
+func onOrder(handle func(orderPlaced) error) message.NoPublishHandlerFunc {
+	return func(msg *message.Message) error {
+		var event orderPlaced
+		if err := json.Unmarshal(msg.Payload, &event); err != nil {
+			return middleware.Permanent(err)
+		}
+		return handle(event)
+	}
 }
 
 // strict is a publisher that rejects invoices, like a broker that has no exchange for them.
