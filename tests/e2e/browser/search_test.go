@@ -1,0 +1,42 @@
+package browser
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// An operator who knows only an order number repairs its message, and can still use the message's URL.
+func TestE2_FindAndRepairAnOrder(t *testing.T) {
+	s := newSite(t)
+	require.NoError(t, s.inbox.Bury(t.Context(), inbox.Dead{
+		Consumer: "billing", Topic: "orders", MessageID: "wanted", Error: "unknown currency", Payload: []byte(`{"order":526,"currency":"EURO"}`),
+	}))
+	p := start(t, s.url)
+	path := func() string { return strings.TrimPrefix(ask[string](p, `location.href`), s.url) }
+	p.open("failures")
+	p.leave(chromedp.SendKeys(chromedp.CSS("header input"), "526"+kb.Enter))
+	p.click("Search inbox payloads")
+	require.Equal(t, 1, ask[int](p, `document.querySelectorAll("[data-row]").length`))
+	p.fits("search")
+	p.leave(chromedp.Click(chromedp.CSS("a.open")))
+	linked := path()
+	bare, _, _ := strings.Cut(linked, "?")
+	p.open(bare)
+	completed := path()
+	require.Contains(t, completed, "id=wanted")
+
+	ask[string](p, `{ const field = document.querySelector("textarea[name=payload]"); field.value = field.value.replace("EURO", "EUR") }`)
+	p.click("Save and replay")
+	require.Contains(t, p.text(), "Message wanted was edited and replayed.")
+	for _, earlier := range []string{linked, completed} {
+		p.open(earlier)
+		require.Contains(t, p.text(), "wanted pending")
+		require.Contains(t, p.text(), `"EUR"`)
+	}
+}
