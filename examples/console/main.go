@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -93,6 +94,6 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 // reach must authenticate them.
 func everything(*http.Request) console.Access {
 	access := console.Operator
-	access.User = os.Getenv("USER")
+	access.User = cmp.Or(os.Getenv("USER"), "demo")
 	return access
 }
