@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// lines returns the number of lines that text occupies in the first table cell that shows it.
+// lines returns the number of lines that text occupies in the first table cell that has it.
 func (p *person) lines(text string) int {
 	p.t.Helper()
 	return ask[int](p, `{
