@@ -92,9 +92,14 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	if err == nil {
 		n, reused, next, first, err = c.count(ctx, o, s)
 	}
-	if err != nil {
+	more := next != place{}
+	if paused := s != nil && more && timedOut(ctx, err); err != nil && !paused {
 		c.failed(ctx, w, r, a, err)
 		return
+	}
+	if s != nil { // the search may have used the whole timeout
+		ctx, cancel = context.WithTimeout(r.Context(), c.cfg.Timeout)
+		defer cancel()
 	}
 	t, _ := tabOf(o.box, o.state)
 	cut, err := c.cut(ctx, o.box, t, o.filter)
@@ -102,7 +107,6 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		c.failed(ctx, w, r, a, err)
 		return
 	}
-	more := next != place{}
 	if more && n == 0 { // only a search stops before its first match
 		o.countFrom, o.reusedEarlier = next, reused
 	}
@@ -116,7 +120,9 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	}
 	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "Tab": t, "Cut": cut && len(o.Seqs) == 0,
-		"Unchanged": none.Unchanged, "Reused": reused, "Search": s, "Seen": next.at,
+		"Unchanged": none.Unchanged, "Reused": reused, "Search": s, "Reached": t.reached(next),
+		// If the page shows every match, the action takes their numbers instead of searching again.
+		"ByNumber": s != nil && len(o.Seqs) == 0 && !more && n == len(first),
 	})
 }
 
@@ -175,7 +181,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
 	o.Skipped += did.Skipped
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
-		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why, "Search": s,
+		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why, "Search": s, "Reached": did.next.seq,
 		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
 	})
 }

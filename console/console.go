@@ -50,14 +50,15 @@ type Config struct {
 	// Payload returns the text to display for a message's payload. Use it to decode payloads or to
 	// redact secrets. If it is set, payloads cannot be downloaded or edited in the console. Lists
 	// also call it, for the preview of each message of up to 32 KiB. The console displays at most
-	// 1 MiB of the result. A payload search calls it for each message, and compares only that text.
+	// 1 MiB of the result. A payload search calls it for each message, and compares only its result.
 	//
 	// By default, the console displays the stored payload.
 	Payload func(topic string, msg *message.Message) string
 	// Link is an optional HTTP or HTTPS URL, which the page header shows as "Dashboard".
 	Link string
 	// Timeout limits the total time of the queries for one page. When it expires, the page reports
-	// what is missing. It does not limit actions such as Replay. A search pauses after half of this time.
+	// what is missing. It does not limit actions such as Replay.
+	// A search has a separate timeout of the same length, and pauses after half of it.
 	//
 	// Defaults to 2 seconds.
 	Timeout time.Duration

@@ -36,35 +36,46 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			return
 		}
 		f.State = t.State
-		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
-		defer cancel()
 		var p page
-		var heads []head
-		var unread error // the error of the previews
-		asked := f
-		s := newSearcher(c, b, f, c.cfg.Timeout/2)
-		read := func(ctx context.Context) (err error) {
+		asked, s := f, newSearcher(c, b, f, c.cfg.Timeout/2)
+		readPage := func(ctx context.Context) (err error) {
 			f = asked
 			p, err = c.page(ctx, b, t, f, s)
 			if err == nil && len(p.Rows) == 0 && (s == nil || s.Searched == 0) && f != f.trimmed() {
 				f = f.trimmed()
 				p, err = c.page(ctx, b, t, f, s)
 			}
-			if unmarked := b.readMarks(ctx, p.Rows); unmarked != nil { // canceled messages would look published
-				p, err = page{}, errors.Join(err, unmarked)
+			return err
+		}
+		if s != nil { // a separate timeout leaves time to show the results
+			ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+			defer cancel()
+			if err := readPage(ctx); err != nil && (p.Next == "" || !timedOut(ctx, err)) {
+				c.failed(ctx, w, r, a, err)
+				return
 			}
-			if err == nil {
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+		defer cancel()
+		var heads []head
+		var marked bool
+		var unread error // the error of the previews
+		err = b.db.Share(ctx, func(ctx context.Context) (err error) {
+			if s == nil {
+				err = readPage(ctx)
+			}
+			unmarked := b.readMarks(ctx, p.Rows)
+			marked = unmarked == nil
+			if err = errors.Join(err, unmarked); err == nil {
 				err = b.readHolds(ctx, p.Rows)
 			}
 			if err == nil {
 				heads, unread = c.heads(ctx, b, p.Rows, a)
 			}
 			return err
-		}
-		if s == nil {
-			err = b.db.Share(ctx, read)
-		} else {
-			err = read(ctx)
+		})
+		if !marked { // canceled messages would look published
+			p = page{}
 		}
 		late := timedOut(ctx, err)
 		if err != nil && !late {

@@ -113,17 +113,18 @@ func withoutHeader(d detail) string {
 	return string(text)
 }
 
+// message returns the argument of Config.Payload.
+func (d detail) message() *message.Message {
+	msg := message.NewMessage(d.MessageID, d.Payload)
+	msg.Metadata = metadata(d.Metadata)
+	return msg
+}
+
 // readable formats a payload for display. JSON is indented without changing its numbers. A binary
 // payload is shown as the hex values of its first bytes.
 func (c *console) readable(d detail) string {
 	if c.cfg.Payload != nil {
-		topic, _, _, copied := rowformat.ParseOriginal(d.Topic, d.LastError)
-		if !copied {
-			topic = d.Topic
-		}
-		msg := message.NewMessage(d.MessageID, d.Payload)
-		msg.Metadata = metadata(d.Metadata)
-		return truncate(c.cfg.Payload(topic, msg), maxFormatted)
+		return truncate(c.cfg.Payload(d.TopicName(), d.message()), maxFormatted)
 	}
 	payload, rest := d.Payload, ""
 	if len(payload) > maxShown {

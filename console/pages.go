@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -174,18 +176,20 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 				l = byKey
 			}
 		}
+		q := search.Query{Payload: strings.TrimSpace(cmp.Or(l.MessageID, l.IdempotencyKey))}
+		if payloads(a) && (len(found) == 0 || l.MessageID == "") && q.Validate("", "") == nil {
+			data["Text"] = q.Payload // offers a payload search
+		}
 		switch {
 		case l.Validate() != nil:
-			c.refuse(w, r, a, http.StatusBadRequest, "Invalid search", l.Validate().Error())
+			data["Why"] = l.Validate().Error()
+			c.write(w, r, a, http.StatusBadRequest, "refused", "Invalid search", data)
 			return
 		case err != nil:
 			c.failed(ctx, w, r, a, err)
 			return
 		}
 		data["Findings"], data["Named"], data["Lookup"] = found, l.MessageID == "", l
-		if payloads(a) && (len(found) == 0 || l.MessageID == "") {
-			data["Text"] = strings.TrimSpace(l.MessageID + l.IdempotencyKey)
-		}
 	}
 	c.show(w, r, a, "find", "Find a message", data)
 }

@@ -39,9 +39,10 @@ type head struct {
 // payloads, or if a custom dialect lacks the statement.
 func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all []head, err error) {
 	var seqs []int64
+	listed := map[int64]row{}
 	for _, r := range rows {
 		if r.Seq != 0 && !r.Erased {
-			seqs = append(seqs, r.Seq)
+			seqs, listed[r.Seq] = append(seqs, r.Seq), r
 		}
 	}
 	if !payloads(a) || len(seqs) == 0 || !b.hasPreviews {
@@ -54,6 +55,7 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 	err = b.read(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
 		var h head
 		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
+		h.State, h.LastError = listed[h.Seq].State, listed[h.Seq].LastError // they identify an original
 		all = append(all, h)
 		return err
 	})
@@ -76,7 +78,7 @@ func (c *console) previews(ctx context.Context, heads []head) (all map[int64]pre
 		} else if c.cfg.Payload == nil {
 			all[h.Seq] = rawPreview(h.detail)
 		} else if text, failure := c.redacted(h.detail); failure == nil {
-			all[h.Seq] = preview{Text: oneLine(text, false)}
+			all[h.Seq] = preview{Text: oneLine(truncate(text, maxFormatted), false)}
 		} else {
 			all[h.Seq], err = preview{Note: "No preview; see the log"}, failure
 		}
@@ -107,7 +109,7 @@ func (c *console) redacted(d detail) (text string, err error) {
 	if d.Queue != "" {
 		d.Metadata = withoutHeader(d)
 	}
-	return c.readable(d), nil
+	return c.cfg.Payload(d.TopicName(), d.message()), nil
 }
 
 // oneLine collapses white space and truncates text to previewLength. cut reports that text is

@@ -25,7 +25,7 @@ func (o order) source() tab {
 		}
 		t.look = withinSearchLimit(t.look)
 	}
-	if o.Name == "give-up" && o.state == "retrying" && !o.filter.period.set() {
+	if (o.Name == "give-up" || o.Name == "cancel") && o.state == "retrying" && !o.filter.period.set() {
 		t.most, t.look = outboxstore.MaxPage, withinSearchLimit((*console).retryingByNumber)
 	}
 	return t

@@ -70,6 +70,14 @@ func (t tab) Timed() string {
 	return "with a due time"
 }
 
+// reached describes the position at which a scan of the list stopped.
+func (t tab) reached(end place) string {
+	if t.State == anyState {
+		return fmt.Sprintf("message %d", end.seq)
+	}
+	return "messages dated " + utc(end.at)
+}
+
 // inFuture reports whether the list of a state has only messages that are not yet due.
 func inFuture(state string) bool { return state == "scheduled" || state == "delayed" }
 
@@ -281,11 +289,9 @@ func (c *console) walk(ctx context.Context, b *box, t tab, f filter, s *searcher
 
 // page is one page of a list.
 type page struct {
-	Rows []row
-	Next string // the cursor of the next page, if any
-
-	Partial bool      // the scan stopped at a limit before the page was full
-	Seen    time.Time // how far it got, if known
+	Rows    []row
+	Next    string // the cursor of the next page, if any
+	Reached string // how far the scan got, if it stopped before the page was full
 }
 
 func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
@@ -304,7 +310,7 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 			return false, nil
 		}
 		if end != (place{}) {
-			p.Next, p.Partial, p.Seen = end.String(), true, end.at
+			p.Next, p.Reached = end.String(), t.reached(end)
 		}
 		steps++
 		return s != nil || time.Since(began) < lookTime && (!brief || steps < briefSteps), nil

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 // anyState names the list of all stored messages, for a search whose user does not know the state.
@@ -34,7 +36,7 @@ func newest(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row,
 // Label returns the state name that the list of all stored messages shows.
 func (r row) Label() string {
 	if r.Copied() {
-		return "original"
+		return string(inbox.StateEdited)
 	}
 	return cmp.Or(r.Hold, r.finding().StateName())
 }

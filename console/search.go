@@ -71,6 +71,10 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 	}
 	read := 0
 	for m, err := range s.reader.Messages(ctx, seqs) {
+		if read > 0 && timedOut(ctx, err) {
+			end = rows[read-1].place()
+			break
+		}
 		if err != nil {
 			return nil, place{}, err
 		}
@@ -87,7 +91,7 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 	return matches, end, nil
 }
 
-// matches compares only content that the user can see.
+// matches never compares text that Config.Payload redacts.
 func (s *searcher) matches(m search.Message) bool {
 	if !s.query.MatchesMetadata(m) {
 		return false

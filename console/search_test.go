@@ -218,6 +218,7 @@ func TestE13_HeaderBoxLeadsToTheMessageAndItsRelatives(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, b.get(t, "find?id=pay-9", http.StatusOK), "for topic keyed")
 
+	require.Contains(t, b.get(t, "find?id="+strings.Repeat("x", inbox.MaxID+1), http.StatusBadRequest), "Search inbox payloads")
 	offer := b.get(t, "find?id=+526+", http.StatusOK)
 	for _, box := range []string{"inbox", "outbox"} {
 		list := b.get(t, linkTo(offer, "Search "+box+" payloads"), http.StatusOK)
@@ -254,4 +255,80 @@ func TestMessageURLSurvivesAReplay(t *testing.T) {
 		}
 		require.Contains(t, b.get(t, "inbox/99?id=gone&consumer=billing", http.StatusOK), "No record of this message")
 	})
+}
+
+func TestE13_OriginalOfAnEditedMessageIsRedacted(t *testing.T) {
+	b := onSQLite(t)
+	b.storeBoth(t, "a", "secret", time.Time{})
+	_, err := b.db.Exec("UPDATE outbox_messages SET state = 'dead', last_error = 'rejected', finished_at = due_at")
+	require.NoError(t, err)
+	b.post(t, "outbox/1/edit", http.StatusOK, "metadata", "{}")
+	b.cfg.Payload = func(topic string, msg *message.Message) string {
+		if topic == "orders" {
+			return "hidden"
+		}
+		return string(msg.Payload)
+	}
+	b.serve(t)
+	page := b.get(t, "outbox?state=any&topic=orders&payload=hidden", http.StatusOK)
+	require.Len(t, listedIDs(page), 2)
+	require.NotContains(t, page, "secret")
+}
+
+func TestE13_TruncationDoesNotAffectASearch(t *testing.T) {
+	b := onSQLite(t)
+	b.cfg.Payload = func(string, *message.Message) string { return strings.Repeat("x", 1<<20) + "needle" }
+	b.serve(t)
+	b.die(t, "billing", "a", "no rate")
+	require.Empty(t, listedIDs(b.get(t, "inbox?payload=more+bytes", http.StatusOK)))
+	require.Len(t, listedIDs(b.get(t, "inbox?payload=needle", http.StatusOK)), 1)
+}
+
+func TestE13_SearchAdvancesDespiteATimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := slowSearch(t)
+		defer time.Sleep(2 * time.Hour) // until the sampler stops
+		b.cfg.Timeout = time.Second
+		b.mount(t)
+		b.storeBoth(t, "a", "526", time.Time{})
+		b.storeBoth(t, "b", "526", time.Time{})
+		_, err := b.db.Exec("UPDATE outbox_messages SET state = 'forwarded', finished_at = due_at")
+		require.NoError(t, err)
+		page := b.get(t, "outbox?state=any&payload=526", http.StatusOK)
+		require.Equal(t, []string{"b"}, listedIDs(page))
+		require.Contains(t, page, "its limit at message 2.")
+		require.Equal(t, []string{"a"}, listedIDs(b.get(t, linkTo(page, "Continue searching"), http.StatusOK)))
+
+		b.postpone(t, "c", time.Hour)
+		_, err = b.db.Exec("UPDATE inbox_stored SET payload = CAST('526' AS BLOB)")
+		require.NoError(t, err)
+		require.Contains(t, b.get(t, "confirm?box=inbox&action=cancel&state=retrying&all=1&payload=526", http.StatusOK), "Cancel <strong>1")
+	})
+}
+
+func TestE13_CancelReachesMessagesThatFailAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := slowSearch(t)
+		for i := range 6 {
+			b.postpone(t, fmt.Sprint(i), time.Hour)
+		}
+		_, err := b.db.Exec("UPDATE inbox_stored SET payload = CAST('526' AS BLOB); UPDATE inbox_failures SET last_failed_at = last_failed_at - 60000000")
+		require.NoError(t, err)
+		page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "cancel", "state", "retrying", "all", "1", "payload", "526", "count", "6")
+		_, err = b.db.Exec("UPDATE inbox_failures SET last_failed_at = last_failed_at + 60000000")
+		require.NoError(t, err)
+		for len(fields(page)) > 0 {
+			page = b.post(t, "change", http.StatusOK, fields(page)...)
+		}
+		require.Contains(t, page, "<strong>6</strong> of <strong>6</strong>")
+	})
+}
+
+func TestE13_ConfirmedMatchesAreNotSearchedAgain(t *testing.T) {
+	b := onSQLite(t)
+	b.die(t, "billing", "526", "no rate")
+	b.die(t, "billing", "527", "no rate")
+	confirm := b.get(t, "confirm?box=inbox&action=replay&all=1&payload=526", http.StatusOK)
+	require.NotContains(t, b.post(t, "change", http.StatusOK, fields(confirm)...), "Searched")
+	require.Equal(t, []string{"527"}, b.dead(t))
 }

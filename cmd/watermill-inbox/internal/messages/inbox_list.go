@@ -38,7 +38,7 @@ func inboxListCommand(app *cli.App) *cobra.Command {
   edited     the original versions of edited messages
   any        all stored messages
 
-The lists from pending to any have only messages that the inbox stores. They omit messages that
+Except for dead and retrying, the lists read only the stored messages. They omit messages that
 are handled directly from a broker; use "find" or the console for those. These lists do not accept
 --group or --older-than. Each page of an unfinished state reads the numbers of the whole backlog.
 The lists processed and any read the table in order until the page is full, which is slow with a
