@@ -1,13 +1,18 @@
 -- Statements for the search by payload and metadata, for MySQL and MariaDB. See postgres/search.sql
 -- for their arguments and columns.
 
+-- The number that starts at the byte {1} of the array $1. JSON_EXTRACT would parse the whole array
+-- for each number.
+-- part: number_at
+CAST(SUBSTRING_INDEX(REPLACE(SUBSTRING(CAST($1 AS BINARY), {1}, 20), ']', ''), ',', 1) AS SIGNED)
+
 -- The first numbers of $1, with the total size of the earlier rows of the table {1}. InnoDB reads a
 -- value to return its length, so a sum over all rows would not limit the work.
 -- part: within_bytes
-{whole} WITH RECURSIVE g(place, seq, earlier) AS (
-    SELECT CAST(1 AS SIGNED), CAST(JSON_EXTRACT($1, '$[0]') AS SIGNED), CAST(0 AS DECIMAL(20))
+{whole} WITH RECURSIVE g(place, at, seq, earlier) AS (
+    SELECT CAST(1 AS SIGNED), CAST(2 AS SIGNED), {number_at 2}, CAST(0 AS DECIMAL(20))
     UNION ALL
-    SELECT g.place + 1, CAST(JSON_EXTRACT($1, CONCAT('$[', g.place, ']')) AS SIGNED), g.earlier + {content_size}
+    SELECT g.place + 1, g.at + LENGTH(g.seq) + 1, {number_at g.at + LENGTH(g.seq) + 1}, g.earlier + {content_size}
     FROM g LEFT JOIN {1} AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq
     WHERE g.place < $2 AND g.earlier + {content_size} < $3
 )

@@ -18,7 +18,7 @@ coalesce(o.topic, ''), coalesce(o.message_id, ''), coalesce(o.state, ''), coales
 -- Columns: sequence number, queue name, topic, message ID, state, last error, metadata and payload.
 -- All but the first are empty if the message does not exist.
 --
--- Arguments: $1 JSON array of sequence numbers, $2 its length, $3 size in bytes.
+-- Arguments: $1 JSON array of sequence numbers without spaces, $2 its length, $3 size in bytes.
 -- name: inbox_contents
 SELECT g.seq, coalesce(o.consumer, ''), {contents}
 {within_bytes inbox_stored};
