@@ -29,8 +29,12 @@ type box struct {
 	name, table string
 }
 
-func onEveryDatabase(t *testing.T, test func(*testing.T, *box)) {
-	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
+var allEngines = []string{"sqlite", "postgres", "mariadb"}
+
+func onEveryDatabase(t *testing.T, test func(*testing.T, *box)) { onEngines(t, allEngines, test) }
+
+func onEngines(t *testing.T, engines []string, test func(*testing.T, *box)) {
+	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			onBothBoxes(t, pool.Borrow(t, engine), test)

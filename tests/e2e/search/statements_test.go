@@ -58,7 +58,7 @@ func checkReader(t *testing.T, b *box, count int) {
 	for m, err := range search.NewReader(uow.New(b.Beginner, b.Dialect), optional.Box(b.name)).Messages(t.Context(), seqs) {
 		require.NoError(t, err)
 		got = append(got, m.Seq)
-		fields := []string{m.Topic, m.MessageID, string(m.State), m.LastError, m.Metadata, string(m.Payload)}
+		fields := []string{m.Topic, m.MessageID, m.State, m.LastError, m.Metadata, string(m.Payload)}
 		switch m.Seq {
 		case 1, math.MaxInt64:
 			require.Empty(t, m.Queue+strings.Join(fields, ""))

@@ -57,7 +57,7 @@ var (
 		"tests/e2e/allocations", // the race detector changes the counts and the size of stack frames
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
 		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/incident", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
-		"tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/internal/gotest",
+		"tests/e2e/middlewares", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/e2e/search", "tests/internal/gotest",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
 	// The race detector makes them three to four times as expensive, and other packages run the same library code with it.

@@ -1,0 +1,96 @@
+package search_test
+
+import (
+	"net/url"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+)
+
+// full reports whether the tests reach a request's limits on every database. The console enforces those
+// limits in Go, so by default only PostgreSQL reaches them.
+func full() bool { return os.Getenv("WATERMILL_INBOX_FULL") != "" }
+
+// manyMessages returns a table size at which a search takes several steps or requests.
+func manyMessages(b *box) int {
+	switch {
+	case full():
+		return 200_000
+	case b.Engine == "postgres" && b.name == "inbox" && !testing.Short():
+		return maxSearched + 100
+	}
+	return 1_600
+}
+
+func TestOnlyMatchIsFoundAndReplayed(t *testing.T) {
+	onEveryDatabase(t, func(t *testing.T, b *box) {
+		count := manyMessages(b)
+		b.fill(fill{count: count})
+		o := newOperator(b)
+		var replayed []int
+		for i, number := range []int{1, count} {
+			text := needle + []string{"-oldest", "-newest"}[i]
+			b.setPayload(number, object(t, "order", text))
+			filter, dead := url.Values{"payload": {text}}, count-len(replayed)
+
+			r := o.list("dead", filter)
+			assert.Equal(t, []int{number}, r.found)
+			assert.Equal(t, dead, r.searched)
+			assert.LessOrEqual(t, r.requests, dead/maxSearched+1)
+
+			r = o.replay(filter)
+			replayed = append(replayed, number)
+			assert.Contains(t, r.body, "<strong>1</strong> of <strong>1</strong>")
+			assert.ElementsMatch(t, replayed, b.numbers("state <> 'dead'"))
+		}
+	})
+}
+
+func TestSearchContinuesAmongEqualFinishTimes(t *testing.T) {
+	onEveryDatabase(t, func(t *testing.T, b *box) {
+		count := manyMessages(b)
+		b.fill(fill{count: count, tied: true})
+		want := []int{count, 1}
+		if count > maxSearched { // also on both sides of the first request's limit
+			want = []int{count, count - maxSearched + 1, count - maxSearched, 1}
+		}
+		for _, number := range want {
+			b.setPayload(number, needle)
+		}
+		o := newOperator(b)
+		for _, state := range []string{"dead", "any"} {
+			r := o.list(state, url.Values{"payload": {needle}})
+			assert.Equal(t, want, r.found, state)
+			assert.Equal(t, count, r.searched, state)
+		}
+	})
+}
+
+func TestByteLimitSkipsAndRepeatsNoMessage(t *testing.T) {
+	testutil.Extended(t)
+	const count, size = 80, 1 << 20
+	engines := []string{"postgres"}
+	if full() {
+		engines = allEngines
+	}
+	onEngines(t, engines, func(t *testing.T, b *box) {
+		b.fill(fill{count: count, payload: padded("other", size), tied: true})
+		// A request reads 64 messages. A list starts at the newest message, and a replay at the oldest.
+		want := []int{65, 64, 17, 16}
+		for _, number := range want {
+			b.setPayload(number, padded(needle, size))
+		}
+		o, filter := newOperator(b), url.Values{"payload": {needle}}
+		for _, state := range []string{"dead", "any"} {
+			r := o.list(state, filter)
+			assert.Equal(t, want, r.found, state)
+			assert.Equal(t, count, r.searched, state)
+			assert.Equal(t, 2, r.requests, state)
+		}
+		assert.Equal(t, count, o.replay(filter).searched)
+		assert.ElementsMatch(t, want, b.numbers("state <> 'dead'"))
+	})
+}
