@@ -32,11 +32,11 @@ type box struct {
 }
 
 func newBox(name string, work *uow.UnitOfWork) (*box, error) {
-	db := sqlrun.New(work, "console.sql", "search.sql")
+	db := sqlrun.New(work, "console.sql")
 	if err := db.Err(); err != nil {
 		return nil, fmt.Errorf("console: %w", err)
 	}
-	if !db.Has(name + "_row") {
+	if db.Empty() {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
 	db.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page

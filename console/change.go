@@ -241,7 +241,7 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 	}
 	// A retried message that fails again gets a later due time, so the scan can reach it twice.
 	seen := map[int64]bool{}
-	err = c.walk(ctx, o.box, o.source(), o.settled(), s, func(found []row, end place) (bool, error) {
+	err = c.walk(ctx, o.box, o.source(s), o.settled(), s, func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return seen[r.Seq] })
 		for len(rest) > 0 {
 			passed := rest[:min(len(rest), chunk)]

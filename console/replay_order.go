@@ -16,82 +16,98 @@ const byNumber = 1
 // source returns the list that an action on all matching messages scans. A replayed message goes to the
 // end of its ordering key, so a replay cannot use the dead list, which starts with the newest message.
 // The retrying list is ordered by the last failure, so it would miss the messages that fail again meanwhile.
-func (o order) source() tab {
+func (o order) source(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
-	if o.Name == "replay" {
-		t.most = outboxstore.MaxPage
-		t.look = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-			return o.deadByNumber(ctx, c, b, f, rows)
-		}
-		t.look = withinSearchLimit(t.look)
+	scan := &numberScan{order: o, search: s}
+	switch {
+	case o.Name == "replay":
+		t.look = scan.dead
+	case (o.Name == "give-up" || o.Name == "cancel") && o.state == "retrying" && !o.filter.period.set():
+		t.look = scan.retrying
+	default:
+		return t
 	}
-	if (o.Name == "give-up" || o.Name == "cancel") && o.state == "retrying" && !o.filter.period.set() {
-		t.most, t.look = outboxstore.MaxPage, withinSearchLimit((*console).retryingByNumber)
+	if t.most = outboxstore.MaxPage; s != nil {
+		t.most = searchStepWithMetadata
 	}
 	return t
 }
 
-// withinSearchLimit keeps a scan by number within the row limit of a search. The stores read until a page is
-// full, so the topic and error filters must apply afterward.
-func withinSearchLimit(scan look) look {
-	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-		wide := f
-		if f.Search.Active() {
-			wide.Topic, wide.Error, wide.Group = "", "", ""
-		}
-		found, end, err := scan(c, ctx, b, wide, rows)
-		return slices.DeleteFunc(found, f.excludes), end, err
-	}
+// numberScan reads the stores' lists, which are in order of the message numbers.
+//
+// The stores read until a page is full. To stay within its row limit, a search therefore applies the
+// topic, error and age filters to each page afterward.
+type numberScan struct {
+	order  order
+	search *searcher
+	diedBy time.Time // the age filter of a search, by the database's clock
 }
 
-// retryingByNumber scans the inbox's stored messages that have failed, in order of their numbers.
-func (c *console) retryingByNumber(ctx context.Context, _ *box, f filter, rows int) (found []row, end place, err error) {
-	var after int64
-	if f.after.part == byNumber {
-		after = f.after.seq
-	}
-	page, err := c.cfg.Inbox.ListWaiting(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic, Error: f.part(), After: after, Limit: rows})
-	for _, r := range page {
-		if r.Attempts > 0 {
-			found = append(found, row{part: byNumber, Row: msgrow.Row{
-				Seq: r.Seq, Queue: r.Consumer, Topic: r.Envelope.Topic, MessageID: r.Envelope.Message.UUID, State: "accepted",
-				Attempts: r.Attempts, LastError: r.LastError, At: r.Envelope.DueAt,
-			}})
-		}
-	}
-	if len(page) == rows {
-		end = place{at: f.period.top(), seq: page[rows-1].Seq, part: byNumber}
-	}
-	return found, end, err
-}
-
-// deadByNumber scans the dead messages in order of their numbers.
-func (o order) deadByNumber(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end place, err error) {
-	var after int64
+func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxstore.DeadFilter {
+	page := inboxstore.DeadFilter{Consumer: f.Consumer, Limit: rows}
 	if f.after.part == byNumber { // another cursor is from an earlier release
-		after = f.after.seq
+		page.After = f.after.seq
 	}
-	age := max(0, o.filter.older+time.Since(o.At)) // see settled
-	if b == c.in {
+	if n.search == nil {
+		page.Topic, page.Error, page.Age = f.Topic, f.part(), age
+	}
+	return page
+}
+
+// retrying scans the inbox's stored messages that have failed.
+func (n *numberScan) retrying(c *console, ctx context.Context, _ *box, f filter, rows int) (found []row, end place, err error) {
+	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, 0, rows))
+	for _, r := range page {
+		found = append(found, n.row(r.Envelope, msgrow.Row{
+			Seq: r.Seq, Queue: r.Consumer, State: "accepted", Attempts: r.Attempts, LastError: r.LastError, At: r.Envelope.DueAt,
+		}))
+	}
+	end = pageEnd(f, found, rows)
+	return slices.DeleteFunc(found, func(r row) bool { return r.Attempts == 0 || n.search != nil && f.excludes(r) }), end, err
+}
+
+// dead scans the dead messages.
+func (n *numberScan) dead(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, err error) {
+	age := max(0, n.order.settled().older)
+	if n.search != nil && n.diedBy.IsZero() {
+		now, err := b.contents.Now(ctx)
+		if err != nil {
+			return nil, end, err
+		}
+		n.diedBy = now.Add(-age)
+	}
+	if by := n.storeFilter(f, age, rows); b == c.in {
 		var page []inboxstore.DeadRow
-		page, err = c.cfg.Inbox.ListDead(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic, Error: f.part(), Age: age, After: after, Limit: rows})
+		page, err = c.cfg.Inbox.ListDead(ctx, by)
 		for _, r := range page {
-			found = append(found, deadRow(r.Seq, r.Consumer, r.Envelope, r.LastError, r.DiedAt))
+			found = append(found, n.row(r.Envelope, msgrow.Row{Seq: r.Seq, Queue: r.Consumer, State: "dead", LastError: r.LastError, At: r.DiedAt}))
 		}
 	} else {
 		var page []outboxstore.Row
-		page, err = c.cfg.Outbox.List(ctx, outboxstore.Filter{State: outboxstore.Dead, Topic: f.Topic, Error: f.part(), Age: age, After: after, Limit: rows})
+		page, err = c.cfg.Outbox.List(ctx, outboxstore.Filter{State: outboxstore.Dead, Topic: by.Topic, Error: by.Error, Age: by.Age, After: by.After, Limit: rows})
 		for _, r := range page {
-			found = append(found, deadRow(r.Seq, "", r.Envelope, r.LastError, r.FinishedAt))
+			found = append(found, n.row(r.Envelope, msgrow.Row{Seq: r.Seq, State: "dead", LastError: r.LastError, At: r.FinishedAt}))
 		}
 	}
-	if len(found) == rows {
-		// An earlier release continues at the cursor's time, so that time must be within the range.
-		end = place{at: f.period.top(), seq: found[rows-1].Seq, part: byNumber}
+	end = pageEnd(f, found, rows)
+	if n.search != nil {
+		found = slices.DeleteFunc(found, func(r row) bool { return f.excludes(r) || r.At.After(n.diedBy) })
 	}
 	return f.period.within(found), end, err
 }
 
-func deadRow(seq int64, consumer string, e outboxstore.Envelope, lastError string, diedAt time.Time) row {
-	return row{part: byNumber, Row: msgrow.Row{Seq: seq, Queue: consumer, Topic: e.Topic, MessageID: e.Message.UUID, State: "dead", LastError: lastError, At: diedAt}}
+// row completes r from its envelope, whose metadata counts toward the byte limit of a search.
+func (n *numberScan) row(e outboxstore.Envelope, r msgrow.Row) row {
+	n.search.countMetadata(e.Message.Metadata)
+	r.Topic, r.MessageID = e.Topic, e.Message.UUID
+	return row{Row: r, part: byNumber}
+}
+
+// pageEnd returns the cursor after a full page. An earlier release continues at the cursor's time, so
+// that time must be within the range.
+func pageEnd(f filter, page []row, limit int) place {
+	if len(page) < limit {
+		return place{}
+	}
+	return place{at: f.period.top(), seq: page[limit-1].Seq, part: byNumber}
 }

@@ -20,12 +20,14 @@ var anyTabs = map[string]tab{
 }
 
 // newest scans the stored messages in any state, highest number first.
-func newest(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	found, end, err := b.list(ctx, b.name+"_newest", cmp.Or(f.after.seq, math.MaxInt64), rows)
-	for i, r := range found {
+func newest(_ *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, _ error) {
+	listed, err := b.contents.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
+	for _, stored := range listed {
+		r := row{Row: stored}
 		if r.At.Unix() == 0 || r.Copied() { // the column does not hold a finish time
-			found[i].At = time.Time{}
+			r.At = time.Time{}
 		}
+		found = append(found, r)
 	}
 	if len(found) == rows {
 		end = found[rows-1].place()

@@ -14,6 +14,8 @@ const (
 	searchRows, searchBytes = 50_000, 64 << 20
 	// searchStep is the most rows that a search lists before it reads their contents.
 	searchStep = 1_000
+	// searchStepWithMetadata replaces searchStep for a list that returns the metadata of each row.
+	searchStepWithMetadata = 250
 )
 
 // searcher applies the payload and metadata filters during one request, and enforces its limits.
@@ -50,6 +52,15 @@ func (s *searcher) reserve(rows int) int {
 		s.rows += rows
 	}
 	return rows
+}
+
+// countMetadata counts metadata that a list has read toward the byte limit.
+func (s *searcher) countMetadata(metadata map[string]string) {
+	if s != nil {
+		for key, value := range metadata {
+			s.bytes += len(key) + len(value)
+		}
+	}
 }
 
 // exhausted reports whether the request must not start another step.

@@ -179,7 +179,7 @@ var known = map[string]contents{
 	"backlog.sql": {mayLack: true, required: "count_queues first_keyed"},
 	"hasten.sql":  {mayLack: true, required: "hasten"},
 	"state.sql":   {mayLack: true, required: "inbox_blocked outbox_blocked inbox_page inbox_rows inbox_unfinished inbox_originals"},
-	"search.sql":  {mayLack: true, required: "inbox_contents outbox_contents inbox_newest outbox_newest"},
+	"search.sql":  {mayLack: true, required: "inbox_contents outbox_contents inbox_newest outbox_newest clock"},
 	"console.sql": {
 		mayLack: true,
 		required: "inbox_overview inbox_finished inbox_open inbox_failed inbox_handled inbox_row inbox_last " +

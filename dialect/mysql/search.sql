@@ -45,3 +45,6 @@ FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DES
 -- name: outbox_newest
 SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
 FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;
+
+-- name: clock
+SELECT {now};

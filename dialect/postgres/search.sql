@@ -47,3 +47,7 @@ FROM (SELECT * FROM inbox_stored WHERE seq < $1::bigint ORDER BY seq DESC LIMIT 
 -- name: outbox_newest
 SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
 FROM outbox_messages AS o WHERE o.seq < $1::bigint ORDER BY o.seq DESC LIMIT $2::int;
+
+-- Returns the current time.
+-- name: clock
+SELECT (extract(epoch FROM statement_timestamp()) * 1000000)::bigint;

@@ -108,10 +108,14 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
                             ORDER BY o.ordering_key, o.seq LIMIT iif({has outbox_messages_keyed}, 0, ?1)) AS keyed
     WHERE state = 'pending' AND due_at > {now}) AS c;
 
--- Selects the rows before the cursor ?6 and ?7 that have the minimum age ?5. It is one condition,
--- because SQLite seeks to only one upper bound and scans from there to the other.
+-- The first ?8 rows of the query {1} that precede the cursor ?6 and ?7, and have the minimum age ?5.
+-- SQLite seeks to only one upper bound, and ignores the sequence number in a row value. The rows with
+-- the cursor's time therefore need their own query.
 -- part: finished_before
-(finished_at, seq) < (min(?6, {now} - ?5 + 1), CASE WHEN ?6 <= {now} - ?5 THEN ?7 ELSE 0 END)
+{1} AND finished_at = iif(?6 <= {now} - ?5, ?6, NULL) AND seq < ?7
+    UNION ALL
+    {1} AND finished_at < min(?6, {now} - ?5 + 1)
+    ORDER BY finished_at DESC, seq DESC LIMIT ?8
 
 -- Lists processed or dead stored messages, newest first. It omits a dead message that has an inbox
 -- row, because that message was processed or accepted later.
@@ -123,10 +127,8 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
 -- microseconds, ?6 and ?7 cursor (time and sequence number), ?8 scan limit.
 -- name: inbox_finished
 WITH looked AS MATERIALIZED (
-    SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
-    WHERE state = ?1 AND state IN ('processed', 'dead')
-      AND {finished_before}
-    ORDER BY finished_at DESC, seq DESC LIMIT ?8
+    {finished_before SELECT seq, consumer, topic, message_id, state, rejections, last_error, finished_at FROM inbox_stored
+    WHERE state = ?1 AND state IN ('processed', 'dead')}
 )
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL
 FROM looked AS o
@@ -247,10 +249,8 @@ FROM inbox_stored AS o WHERE o.seq = ?1;
 -- consumer column is empty, because outbox messages have no consumer.
 -- name: outbox_finished
 WITH looked AS MATERIALIZED (
-    SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
-    WHERE state = ?1 AND state IN ('forwarded', 'dead')
-      AND {finished_before}
-    ORDER BY finished_at DESC, seq DESC LIMIT ?8
+    {finished_before SELECT seq, topic, message_id, state, rejections, last_error, finished_at FROM outbox_messages
+    WHERE state = ?1 AND state IN ('forwarded', 'dead')}
 )
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''), o.finished_at AS at, NULL
 FROM looked AS o

@@ -39,3 +39,6 @@ FROM inbox_stored AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;
 -- name: outbox_newest
 SELECT o.seq, '', o.topic, o.message_id, o.state, {progress}
 FROM outbox_messages AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;
+
+-- name: clock
+SELECT {now};

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -93,4 +95,20 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 		})
 	})
 	return batch, err
+}
+
+// Newest lists up to limit messages in any state whose numbers are below before, highest number first.
+func (r *Reader) Newest(ctx context.Context, before int64, limit int) ([]msgrow.Row, error) {
+	args := []any{before, limit}
+	if r.db.Sharing(ctx) {
+		return sqlrun.All(ctx, r.db, r.box+"_newest", args, msgrow.Scan)
+	}
+	return sqlrun.OwnAll(ctx, r.db, r.box+"_newest", args, msgrow.Scan, uow.ReadOnly())
+}
+
+// Now returns the database's time.
+func (r *Reader) Now(ctx context.Context) (time.Time, error) {
+	var now storage.Time
+	_, err := r.db.ReadRow(ctx, "clock", nil, &now)
+	return now.UTC(), err
 }

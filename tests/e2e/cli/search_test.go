@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func TestB7_CLISearchesLiteralText(t *testing.T) {
+func TestE13_CLISearchesLiteralText(t *testing.T) {
 	t.Parallel()
 	tool := buildCLI(t)
 	for driver, c := range map[string]struct {

@@ -22,6 +22,7 @@ func searchPages(box optional.Box, table string) func(context.Context, *fixture)
 		for _, before := range []int64{math.MaxInt64, first + page} {
 			f.statement(ctx, "search.sql "+string(box)+"_newest", before, page)
 		}
+		f.statement(ctx, "search.sql clock")
 		last := f.lastSeq(table)
 		for m, err := range search.NewReader(f.work, box).Messages(ctx, []int64{last, last + 1, first}) {
 			check(err)

@@ -1,8 +1,12 @@
 package search_test
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -25,7 +29,7 @@ func manyMessages(b *box) int {
 	return 1_600
 }
 
-func TestOnlyMatchIsFoundAndReplayed(t *testing.T) {
+func TestE13_OnlyMatchIsFoundAndReplayed(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, b *box) {
 		count := manyMessages(b)
 		b.fill(fill{count: count})
@@ -49,7 +53,7 @@ func TestOnlyMatchIsFoundAndReplayed(t *testing.T) {
 	})
 }
 
-func TestSearchContinuesAmongEqualFinishTimes(t *testing.T) {
+func TestE13_SearchContinuesAmongEqualFinishTimes(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, b *box) {
 		count := manyMessages(b)
 		b.fill(fill{count: count, tied: true})
@@ -69,7 +73,7 @@ func TestSearchContinuesAmongEqualFinishTimes(t *testing.T) {
 	})
 }
 
-func TestByteLimitSkipsAndRepeatsNoMessage(t *testing.T) {
+func TestE13_ByteLimitSkipsAndRepeatsNoMessage(t *testing.T) {
 	testutil.Extended(t)
 	const count, size = 80, 1 << 20
 	engines := []string{"postgres"}
@@ -92,5 +96,39 @@ func TestByteLimitSkipsAndRepeatsNoMessage(t *testing.T) {
 		}
 		assert.Equal(t, count, o.replay(filter).searched)
 		assert.ElementsMatch(t, want, b.numbers("state <> 'dead'"))
+	})
+}
+
+// replayOnce sends the first request of a replay of all matching messages, and returns the response.
+func (o *operator) replayOnce(filter string) string {
+	form := "all-in-search=1&action=replay&box=" + o.name + "&" + filter
+	request := httptest.NewRequestWithContext(o.t.Context(), http.MethodPost, "/change", strings.NewReader(form))
+	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	var r result
+	o.send(request, &r)
+	return r.body
+}
+
+func TestE13_ReplayCountsTheRowsThatOtherFiltersExclude(t *testing.T) {
+	onEveryDatabase(t, func(t *testing.T, b *box) {
+		count := manyMessages(b)
+		b.fill(fill{count: count})
+		b.setPayload(1, needle)
+		o := newOperator(b)
+		body := o.replayOnce("older=2h&payload=" + needle)
+		assert.Equal(t, count > maxSearched, strings.Contains(body, fmt.Sprint("after message ", seqBase+maxSearched)))
+		o.replayOnce("topic=other&payload=" + needle)
+		assert.Empty(t, b.numbers("state <> 'dead'"))
+		o.replayOnce("older=30m&topic=orders&error=declined&payload=" + needle)
+		assert.Equal(t, []int{1}, b.numbers("state <> 'dead'"))
+	})
+}
+
+func TestE13_ReplayCountsTheMetadataOfItsList(t *testing.T) {
+	testutil.Extended(t)
+	onEngines(t, []string{"postgres"}, func(t *testing.T, b *box) {
+		b.fill(fill{count: 1_000})
+		b.exec("UPDATE "+b.table+" SET metadata = ?", object(t, "key", strings.Repeat("x", 62<<10)))
+		assert.Contains(t, newOperator(b).replayOnce("payload="+needle), "paused at its search limit")
 	})
 }

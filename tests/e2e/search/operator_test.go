@@ -27,7 +27,7 @@ const (
 	maxSearched   = 50_000
 	maxRows       = 2*maxSearched + 500 // a message is listed and then read
 	maxBytes      = (64 + 4 + 1) << 20  // the last batch, and its last message, may exceed the limit
-	maxStatements = 600                 // includes the planner settings of each transaction
+	maxStatements = 850                 // includes the planner settings of each transaction
 )
 
 // needle is search text that must not reach the database.

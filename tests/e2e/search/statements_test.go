@@ -19,9 +19,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func TestStatementsReturnTheRequestedMessages(t *testing.T) { onEveryDatabase(t, checkStatements) }
+func TestE13_StatementsReturnTheRequestedMessages(t *testing.T) { onEveryDatabase(t, checkStatements) }
 
-func TestStatementsWithCustomNamesAndOtherDrivers(t *testing.T) {
+func TestE13_StatementsWithCustomNamesAndOtherDrivers(t *testing.T) {
 	testutil.Extended(t)
 	// Without mysqluow, the MySQL driver prepares statements instead of interpolating their arguments.
 	for engine, driver := range map[string]string{"sqlite": "sqlite", "postgres": "postgres", "mariadb": "mysql"} {

@@ -16,7 +16,7 @@ var lookalikes = []string{
 	"Müller", "MÜLLER", "müller", "Muller", "Mu\u0308ller", "Straße", "Strasse", "注文", "🎁", "🎂",
 }
 
-func TestPayloadTextIsLiteral(t *testing.T) {
+func TestE13_PayloadTextIsLiteralOnEveryDatabase(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, b *box) {
 		b.fill(fill{count: 3*len(lookalikes) + 2, payload: "\x00\xc3\x28\xff"})
 		b.setPayload(3*len(lookalikes)+1, "")
@@ -37,7 +37,7 @@ func TestPayloadTextIsLiteral(t *testing.T) {
 	})
 }
 
-func TestMetadataEntryIsLiteral(t *testing.T) {
+func TestE13_MetadataEntryIsLiteral(t *testing.T) {
 	const key = `k%_'"\.ü🎁`
 	onEveryDatabase(t, func(t *testing.T, b *box) {
 		b.fill(fill{count: 3 * len(lookalikes)})

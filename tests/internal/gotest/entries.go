@@ -114,12 +114,12 @@ const withoutServer = `/^(sqlite|memory)`
 func postgresSuites(version string) entry {
 	return entry{
 		name: "postgres-" + version, servers: []release{postgres(version)}, short: true, skip: withoutServer,
-		dirs: []string{"tests/storetest", "tests/e2e/retries", "tests/e2e/lifecycle", "tests/e2e/control", "tests/e2e/cost", "tests/e2e/indexes", "tests/e2e/throttle", "console", "migrate", "tests/compat", "uow/pgxuow"},
+		dirs: []string{"tests/storetest", "tests/e2e/retries", "tests/e2e/lifecycle", "tests/e2e/control", "tests/e2e/cost", "tests/e2e/indexes", "tests/e2e/throttle", "tests/e2e/search", "console", "migrate", "tests/compat", "uow/pgxuow"},
 	}
 }
 
 func mysqlSuites(version string) entry {
-	return entry{name: "mysql-" + version, servers: []release{mysql(version)}, dirs: []string{"tests/e2e/mysql"}}
+	return entry{name: "mysql-" + version, servers: []release{mysql(version)}, dirs: []string{"tests/e2e/mysql", "tests/e2e/search"}}
 }
 
 func kafkaEntry(version, suffix string, e entry) entry {
