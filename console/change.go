@@ -110,6 +110,11 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	if more && n == 0 { // only a search stops before its first match
 		o.countFrom, o.reusedEarlier = next, reused
 	}
+	var previews map[int64]preview
+	if s != nil { // show why the messages match
+		heads, unread := c.heads(ctx, o.box, first, a)
+		previews = c.previews(ctx, heads, unread)
+	}
 	var none did
 	if n == 0 {
 		c.explain(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
@@ -120,7 +125,7 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	}
 	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "Tab": t, "Cut": cut && len(o.Seqs) == 0,
-		"Unchanged": none.Unchanged, "Reused": reused, "Search": s, "Reached": t.reached(next),
+		"Unchanged": none.Unchanged, "Reused": reused, "Previews": previews, "Search": s, "Reached": t.reached(next),
 		// If the page shows every match, the action takes their numbers instead of searching again.
 		"ByNumber": s != nil && len(o.Seqs) == 0 && !more && n == len(first),
 	})

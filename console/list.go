@@ -82,10 +82,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			c.failed(ctx, w, r, a, err)
 			return
 		}
-		previews, err := c.previews(ctx, heads)
-		if err = errors.Join(unread, err); err != nil && ctx.Err() == nil { // the list is still useful without previews
-			logPreviewFailed.Log(c.cfg.Logger, err, nil)
-		}
+		previews := c.previews(ctx, heads, unread)
 		cut, err := c.cut(ctx, b, t, f)
 		if err != nil && !timedOut(ctx, err) {
 			c.failed(ctx, w, r, a, err)

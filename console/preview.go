@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"unicode"
@@ -66,9 +67,11 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 }
 
 // previews returns the previews by message number. Call it outside a transaction, so that
-// Config.Payload does not hold a connection.
-func (c *console) previews(ctx context.Context, heads []head) (all map[int64]preview, err error) {
-	all = map[int64]preview{}
+// Config.Payload does not hold a connection. A page is still useful without previews, so it only logs
+// its errors and unread, the error of heads.
+func (c *console) previews(ctx context.Context, heads []head, unread error) map[int64]preview {
+	var err error
+	all := map[int64]preview{}
 	for _, h := range heads {
 		if ctx.Err() != nil {
 			break
@@ -83,7 +86,10 @@ func (c *console) previews(ctx context.Context, heads []head) (all map[int64]pre
 			all[h.Seq], err = preview{Note: "No preview; see the log"}, failure
 		}
 	}
-	return all, err
+	if err = errors.Join(unread, err); err != nil && ctx.Err() == nil {
+		logPreviewFailed.Log(c.cfg.Logger, err, nil)
+	}
+	return all
 }
 
 func rawPreview(d detail) preview {

@@ -175,6 +175,7 @@ func TestE13_SearchNeedsThePayloadPermission(t *testing.T) {
 	require.NotContains(t, fmt.Sprint(b.log), "secret")
 	require.NotContains(t, b.get(t, "inbox", http.StatusOK), "Payload contains")
 	require.NotContains(t, b.get(t, "find?id=526", http.StatusOK), "payload=")
+	require.Contains(t, b.get(t, "find?id=526", http.StatusOK), "Payloads were not searched")
 	require.NotContains(t, b.get(t, "outbox/1", http.StatusOK), "correlation")
 }
 
@@ -329,6 +330,7 @@ func TestE13_ConfirmedMatchesAreNotSearchedAgain(t *testing.T) {
 	b.die(t, "billing", "526", "no rate")
 	b.die(t, "billing", "527", "no rate")
 	confirm := b.get(t, "confirm?box=inbox&action=replay&all=1&payload=526", http.StatusOK)
+	require.Contains(t, html.UnescapeString(confirm), `{"order":"526"}`)
 	require.NotContains(t, b.post(t, "change", http.StatusOK, fields(confirm)...), "Searched")
 	require.Equal(t, []string{"527"}, b.dead(t))
 }

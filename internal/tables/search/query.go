@@ -18,14 +18,14 @@ import (
 const MaxText = 1024
 
 // Caveat explains why a search can have no result although the message exists.
-const Caveat = "Letter case and spaces must match. Processed broker messages keep no payload or metadata. " +
-	"Encrypted or compressed payloads cannot be searched."
+const Caveat = "Letter case and spaces must match, so search for a single value, such as only an order's number. " +
+	"Processed broker messages keep no payload or metadata. Encrypted or compressed payloads cannot be searched."
 
 // Query selects the messages that match every field that is set.
 type Query struct {
 	// Payload is literal text that the payload contains.
 	Payload string
-	// Metadata is a whole metadata entry, as KEY=VALUE. The key ends at the first equals sign.
+	// Metadata is a whole metadata entry, as KEY=VALUE or KEY = VALUE. The key ends at the first equals sign.
 	Metadata string
 }
 
@@ -56,6 +56,9 @@ func (q Query) MatchesMetadata(m Message) bool {
 		return true
 	}
 	key, want, _ := strings.Cut(q.Metadata, "=")
+	if strings.HasSuffix(key, " ") && strings.HasPrefix(want, " ") { // as the CLI prints an entry
+		key, want = key[:len(key)-1], want[1:]
+	}
 	value, found := m.entries()[key]
 	return found && value == want
 }

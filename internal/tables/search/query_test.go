@@ -34,7 +34,7 @@ func TestE13_MetadataMatchesAWholeEntry(t *testing.T) {
 		m := Message{Metadata: `{"order":"526","token":"YQ==","empty":"","name":"a\u0026ü"}`}
 		m.Queue = queue
 		for entry, want := range map[string]bool{
-			"order=526": true, "token=YQ==": true, "empty=": true, "name=a&ü": true,
+			"order=526": true, "order = 526": true, "token=YQ==": true, "empty=": true, "name=a&ü": true,
 			"order=52": false, "Order=526": false, "token=526": false, "absent=": false,
 		} {
 			require.Equal(t, want, Query{Metadata: entry}.MatchesMetadata(m), entry)

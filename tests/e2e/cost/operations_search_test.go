@@ -1,8 +1,10 @@
 package cost_test
 
 import (
+	"cmp"
 	"context"
 	"math"
+	"testing"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
@@ -28,5 +30,25 @@ func searchPages(box optional.Box, table string) func(context.Context, *fixture)
 			check(err)
 			equal(m.Seq > 0 && m.Seq <= last, m.MessageID != "")
 		}
+	}
+}
+
+// C3: a search continues among messages with one finish time, without rereading those before its cursor.
+func TestC3_ListSeeksAmongEqualFinishTimes(t *testing.T) {
+	for _, d := range []database{postgres, sqlite, mysql} {
+		t.Run(d.name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t, d)
+			measure := func(consumer string, rows int) costs {
+				f.insertShape(queueShape{tenant: "''", orderingKey: "NULL", due: past, processed: true}, consumer, rows)
+				f.exec("UPDATE inbox_stored SET finished_at = " + cmp.Or(map[string]string{postgres.name: "'epoch'"}[d.name], "0"))
+				return f.run([]operation{{"inbox: continue a list", func(ctx context.Context, f *fixture) {
+					f.statement(ctx, "console.sql inbox_finished", "processed", "", "", "", 0, 0, page+1, page)
+				}}})
+			}
+			r := newReport(t, d)
+			r.unfinished++ // the general test checks the coverage
+			r.compare(t, "no_statistics", measure("few", small), measure("many", large))
+		})
 	}
 }
