@@ -16,13 +16,14 @@ const byNumber = 1
 // source returns the list that an action on all matching messages scans. A replayed message goes to the
 // end of its ordering key, so a replay cannot use the dead list, which starts with the newest message.
 // The retrying list is ordered by the last failure, so it would miss the messages that fail again meanwhile.
+// A search accepts that, because a scan by number can reach messages that first fail during the action.
 func (o order) source(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
 	scan := &numberScan{order: o, search: s}
 	switch {
 	case o.Name == "replay":
 		t.look = scan.dead
-	case (o.Name == "give-up" || o.Name == "cancel") && o.state == "retrying" && !o.filter.period.set():
+	case o.Name == "give-up" && o.state == "retrying" && !o.filter.period.set() && s == nil:
 		t.look = scan.retrying
 	default:
 		return t
@@ -63,7 +64,7 @@ func (n *numberScan) retrying(c *console, ctx context.Context, _ *box, f filter,
 		}))
 	}
 	end = pageEnd(f, found, rows)
-	return slices.DeleteFunc(found, func(r row) bool { return r.Attempts == 0 || n.search != nil && f.excludes(r) }), end, err
+	return slices.DeleteFunc(found, func(r row) bool { return r.Attempts == 0 }), end, err
 }
 
 // dead scans the dead messages.

@@ -307,24 +307,6 @@ func TestE13_SearchAdvancesDespiteATimeout(t *testing.T) {
 	})
 }
 
-func TestE13_CancelReachesMessagesThatFailAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := slowSearch(t)
-		for i := range 6 {
-			b.postpone(t, fmt.Sprint(i), time.Hour)
-		}
-		_, err := b.db.Exec("UPDATE inbox_stored SET payload = CAST('526' AS BLOB); UPDATE inbox_failures SET last_failed_at = last_failed_at - 60000000")
-		require.NoError(t, err)
-		page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "cancel", "state", "retrying", "all", "1", "payload", "526", "count", "6")
-		_, err = b.db.Exec("UPDATE inbox_failures SET last_failed_at = last_failed_at + 60000000")
-		require.NoError(t, err)
-		for len(fields(page)) > 0 {
-			page = b.post(t, "change", http.StatusOK, fields(page)...)
-		}
-		require.Contains(t, page, "<strong>6</strong> of <strong>6</strong>")
-	})
-}
-
 func TestE13_ConfirmedMatchesAreNotSearchedAgain(t *testing.T) {
 	b := onSQLite(t)
 	b.die(t, "billing", "526", "no rate")
@@ -333,4 +315,28 @@ func TestE13_ConfirmedMatchesAreNotSearchedAgain(t *testing.T) {
 	require.Contains(t, html.UnescapeString(confirm), `{"order":"526"}`)
 	require.NotContains(t, b.post(t, "change", http.StatusOK, fields(confirm)...), "Searched")
 	require.Equal(t, []string{"527"}, b.dead(t))
+}
+
+// Removing a failed message unblocks the next of its ordering key, which can then fail too.
+func TestE13_ActionSkipsMessagesThatFirstFailMeanwhile(t *testing.T) {
+	for _, action := range []string{"cancel", "give-up"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := slowSearch(t)
+			fail := func(ids ...string) {
+				for _, id := range ids {
+					b.postpone(t, id, time.Hour)
+				}
+				_, err := b.db.Exec("UPDATE inbox_stored SET payload = CAST('526' AS BLOB)")
+				require.NoError(t, err)
+			}
+			fail("a", "b", "c", "d", "e", "f")
+			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", action, "state", "retrying", "all", "1", "payload", "526", "count", "6")
+			require.Contains(t, page, "paused at its search limit")
+			fail("g")
+			for len(fields(page)) > 0 {
+				page = b.post(t, "change", http.StatusOK, fields(page)...)
+			}
+			require.Contains(t, page, "<strong>6</strong> of <strong>6</strong>", action)
+		})
+	}
 }
