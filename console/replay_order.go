@@ -22,9 +22,13 @@ func (o order) source(s *searcher) tab {
 	scan := &numberScan{order: o, search: s}
 	switch {
 	case o.Name == "replay":
-		t.look = scan.dead
+		t.look = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+			return scan.dead(ctx, c, b, f, rows)
+		}
 	case o.Name == "give-up" && o.state == "retrying" && !o.filter.period.set() && s == nil:
-		t.look = scan.retrying
+		t.look = func(c *console, ctx context.Context, _ *box, f filter, rows int) ([]row, place, error) {
+			return scan.retrying(ctx, c, f, rows)
+		}
 	default:
 		return t
 	}
@@ -56,7 +60,7 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 }
 
 // retrying scans the inbox's stored messages that have failed.
-func (n *numberScan) retrying(c *console, ctx context.Context, _ *box, f filter, rows int) (found []row, end place, err error) {
+func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows int) (found []row, end place, err error) {
 	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, 0, rows))
 	for _, r := range page {
 		found = append(found, n.row(r.Envelope, msgrow.Row{
@@ -68,7 +72,7 @@ func (n *numberScan) retrying(c *console, ctx context.Context, _ *box, f filter,
 }
 
 // dead scans the dead messages.
-func (n *numberScan) dead(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, err error) {
+func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end place, err error) {
 	age := max(0, n.order.settled().older)
 	if n.search != nil && n.diedBy.IsZero() {
 		now, err := b.contents.Now(ctx)

@@ -15,12 +15,12 @@ const anyState = "any"
 
 // anyTabs holds that list for the inbox and the outbox. It has no actions, because they depend on the state.
 var anyTabs = map[string]tab{
-	"inbox":  {anyState, "Any state", "Due or finished", newest, searchStep, "consumer topic error", nil},
-	"outbox": {anyState, "Any state", "Due or finished", newest, searchStep, "topic error", nil},
+	"inbox":  {anyState, "Any state", "Due or finished", (*console).newest, searchStep, "consumer topic error", nil},
+	"outbox": {anyState, "Any state", "Due or finished", (*console).newest, searchStep, "topic error", nil},
 }
 
 // newest scans the stored messages in any state, highest number first.
-func newest(_ *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, _ error) {
+func (*console) newest(ctx context.Context, b *box, f filter, rows int) (found []row, end place, _ error) {
 	listed, err := b.contents.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
 	for _, stored := range listed {
 		r := row{Row: stored}

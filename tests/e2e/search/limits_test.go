@@ -1,7 +1,6 @@
 package search_test
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -116,7 +115,7 @@ func TestE13_ReplayCountsTheRowsThatOtherFiltersExclude(t *testing.T) {
 		b.setPayload(1, needle)
 		o := newOperator(b)
 		body := o.replayOnce("older=2h&payload=" + needle)
-		assert.Equal(t, count > maxSearched, strings.Contains(body, fmt.Sprint("after message ", seqBase+maxSearched)))
+		assert.Equal(t, count > maxSearched, strings.Contains(body, "paused at its search limit"))
 		o.replayOnce("topic=other&payload=" + needle)
 		assert.Empty(t, b.numbers("state <> 'dead'"))
 		o.replayOnce("older=30m&topic=orders&error=declined&payload=" + needle)
