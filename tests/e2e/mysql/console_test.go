@@ -165,9 +165,9 @@ func TestE1_PageListsEveryState(t *testing.T) {
 		require.Contains(t, p.get(t, "find?key=invoice"), "processed</span> by consumer auditing at ")
 		require.Contains(t, p.get(t, "find?id=unknown"), "No record of this message was found")
 		for path, part := range map[string]string{"inbox?state=waiting": "payload of accepted", "outbox?state=waiting": "staged"} {
-			detail := regexp.MustCompile(`href="\./((?:in|out)box/\d+)"`).FindStringSubmatch(p.get(t, path))
+			detail := regexp.MustCompile(`href="\./((?:in|out)box/\d+\?[^"]+)"`).FindStringSubmatch(p.get(t, path))
 			require.NotNil(t, detail, p.get(t, path))
-			require.Contains(t, p.get(t, detail[1]), part)
+			require.Contains(t, p.get(t, html.UnescapeString(detail[1])), part)
 		}
 	})
 }
