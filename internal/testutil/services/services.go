@@ -37,6 +37,8 @@ type Options struct {
 	Install bool
 	// Log receives a line for each step. Default: none.
 	Log io.Writer
+	// LogCPU makes Stop log the CPU time of each local server.
+	LogCPU bool
 }
 
 // Running is a set of servers that answered.
@@ -44,6 +46,7 @@ type Running struct {
 	servers []*Server
 	dir     *directory
 	log     io.Writer
+	logCPU  bool
 }
 
 // Start returns when every server answers a client, or with one error and nothing left running. Unless the servers are
@@ -59,7 +62,7 @@ func Start(ctx context.Context, options Options) (*Running, error) {
 	if !options.Private {
 		leaveBroker(options.Log)
 	}
-	running := &Running{log: options.Log}
+	running := &Running{log: options.Log, logCPU: options.LogCPU}
 	if err := running.start(ctx, chosen, options); err != nil {
 		return nil, errors.Join(err, running.Stop())
 	}
@@ -186,7 +189,7 @@ func (r *Running) Stop() error {
 	}
 	group.Wait()
 	for _, server := range r.servers {
-		if server.kind.bin != "" && server.cpu > 0 { // a container's CPU time is unknown
+		if r.logCPU && server.kind.bin != "" && server.cpu > 0 { // a container's CPU time is unknown
 			_, _ = fmt.Fprintf(r.log, "services: %s used %.1f CPU seconds\n", server.Name(), server.cpu.Seconds())
 		}
 	}

@@ -51,6 +51,15 @@ func TestEveryPackageIsInATier(t *testing.T) {
 	assert.Subset(t, pathsOf(t, preRelease), pathsOf(t, plan{only: releaseOnly}))
 }
 
+func TestFirstTierNeedsNeitherEntNorKafka(t *testing.T) {
+	list := exec.Command("go", append([]string{"list", "-test", "-deps"}, pathsOf(t, core)...)...)
+	list.Env = append(os.Environ(), "GOWORK=")
+	out, err := list.Output()
+	require.NoError(t, err)
+	require.Contains(t, string(out), "github.com/lib/pq")
+	assert.Empty(t, regexp.MustCompile(`entgo\.io|franz-go|sarama`).FindString(string(out)), "add the importing package to slowToBuild")
+}
+
 func pathsOf(t *testing.T, plans ...plan) (paths []string) {
 	for _, p := range plans {
 		found, err := p.list("../../..")
@@ -62,7 +71,7 @@ func pathsOf(t *testing.T, plans ...plan) (paths []string) {
 
 func TestPlansListExistingPackages(t *testing.T) {
 	all := pathsOf(t, plan{})
-	for _, dir := range slices.Concat(coreOnly, extendedOnly, releaseOnly, noRace, raceBeforeRelease, slowFirst, neverRerun) {
+	for _, dir := range slices.Concat(coreOnly, extendedOnly, slowToBuild, releaseOnly, noRace, raceBeforeRelease, slowFirst, neverRerun) {
 		assert.Contains(t, all, library+"/"+dir)
 	}
 }
@@ -103,13 +112,13 @@ func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 	commands := func(p plan) (described []string) {
 		found, err := p.list("../../..")
 		require.NoError(t, err)
-		for _, cmd := range found.commands(nil, []string{library + "/uow", library + "/uow/entuow", library + "/router"}) {
+		for _, cmd := range found.commands(nil, []string{library + "/uow", library + "/tests/e2e/inbox", library + "/router"}) {
 			args := slices.DeleteFunc(cmd.Args, func(arg string) bool { return strings.HasPrefix(arg, "-p=") })
 			described = append(described, cmd.Env[len(cmd.Env)-1]+" "+strings.ReplaceAll(strings.Join(args, " "), library, "."))
 		}
 		return described
 	}
-	const nested = "GOWORK= go test -json -count=1 -shuffle=on ./uow/entuow"
+	const nested = "GOWORK= go test -json -count=1 -shuffle=on ./tests/e2e/inbox"
 	assert.ElementsMatch(t, []string{"GOWORK= go test -json ./uow ./router", nested}, commands(core))
 	assert.ElementsMatch(t, []string{"GOWORK=off go test -json ./uow ./router", nested}, commands(extended))
 }

@@ -34,6 +34,8 @@ var (
 		// the test tools themselves
 		"tests/internal/gotest", "internal/testutil/services", "tests/services/run", "internal/testutil/services/servicetest",
 	}
+	// slowToBuild lists further packages that make test omits, because a first run would download and compile ent or a Kafka client for them.
+	slowToBuild = []string{"examples/kafka", "tests/docs", "uow/entuow"}
 	releaseOnly = []string{"tests/bench", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/faults/run", "tests/e2e/incident", "tests/e2e/install", "tests/e2e/release"}
 	// releaseTests lists the tests that restart or reconfigure servers of their own, as the fault runner does.
 	releaseTests = map[string][]string{
@@ -68,8 +70,8 @@ var (
 const otherDrivers = "/^pgx"
 
 var (
-	core = plan{name: "make test", flags: []string{"-short", "-skip=" + otherDrivers}, exclude: slices.Concat(extendedOnly, releaseOnly)}
-	// coreInCI is the part of make test that make test-extended does not repeat.
+	core = plan{name: "make test", flags: []string{"-short", "-skip=" + otherDrivers}, exclude: slices.Concat(extendedOnly, slowToBuild, releaseOnly)}
+	// coreInCI replaces make test in .ci/run. It has the tests that make test-extended omits.
 	coreInCI = plan{name: core.name, flags: []string{"-short"}, only: coreOnly, tests: repositoryTests}
 	extended = plan{
 		name: "make test-extended", flags: []string{"-skip=" + matchAny(releaseTests, repositoryTests)},

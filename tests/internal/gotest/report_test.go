@@ -113,15 +113,24 @@ func TestNothingRanIsAFailure(t *testing.T) {
 	assert.False(t, ok)
 }
 
-func TestInnermostSlowTestsAreListed(t *testing.T) {
-	out, ok, _ := judge(t, false, `{"Action":"pass","Package":"a","Test":"TestX/long","Elapsed":21}
+func TestInnermostSlowTestsAreListedOnRequest(t *testing.T) {
+	const events = `{"Action":"pass","Package":"a","Test":"TestX/long","Elapsed":21}
 {"Action":"pass","Package":"a","Test":"TestX","Elapsed":22}
 {"Action":"pass","Package":"a","Test":"TestY/first","Elapsed":15}
 {"Action":"pass","Package":"a","Test":"TestY/second","Elapsed":15}
 {"Action":"pass","Package":"a","Test":"TestY","Elapsed":30}
 {"Action":"pass","Package":"a","Test":"TestZ","Elapsed":20}
-`)
-	assert.True(t, ok)
+`
+	output := func(m *meter) string {
+		var out strings.Builder
+		assert.True(t, verdict{out: &out, meter: m, run: func(_, _ []string, read func(io.Reader) error) error {
+			return read(strings.NewReader(events))
+		}}.of(nil, nil))
+		return out.String()
+	}
+	assert.Equal(t, "ok (6 tests: 6 passed, 0 flaky, 0 skipped)\n", output(nil))
+	out := output(&meter{})
+	assert.Contains(t, out, "CPU seconds")
 	assert.Contains(t, out, "tests over 20s:\n    30.0s  a TestY\n    21.0s  a TestX/long\nok")
 }
 

@@ -20,9 +20,9 @@ const maxFlaky = 2
 type verdict struct {
 	out           io.Writer
 	allowSkips    bool
-	allowDeferred bool            // tests may skip with testutil.Deferred
-	noRerun       bool            // every failure is final
-	beforeResult  func(io.Writer) // optional; prints after the first run, so that the result stays at the end
+	allowDeferred bool   // tests may skip with testutil.Deferred
+	noRerun       bool   // every failure is final
+	meter         *meter // if set, the CPU times and the slow tests are printed before the result
 	run           func(flags, packages []string, read func(events io.Reader) error) error
 }
 
@@ -33,10 +33,10 @@ func (v verdict) of(flags, packages []string) bool {
 		r.running[test{pkg: path}] = true // one of which nothing is heard was not tested
 	}
 	failed := v.run(flags, packages, r.read)
-	if v.beforeResult != nil {
-		v.beforeResult(v.out)
+	if v.meter != nil {
+		v.meter.print(v.out)
+		r.printSlow()
 	}
-	r.printSlow()
 	r.acceptSkips(testutil.OldPostgres)
 	r.acceptSkips(testutil.NoVersionList)
 	if v.allowDeferred {

@@ -22,12 +22,13 @@ import (
 
 func main() {
 	only := flag.String("only", "", "servers to start, separated by commas, such as postgres,rabbitmq (default: all except moto and kafka)")
+	times := flag.Bool("times", false, "print the CPU time of each server at the end")
 	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, "usage: go run ./tests/services/run [-only SERVERS] [-- COMMAND ARGUMENTS...]")
+		fmt.Fprintln(os.Stderr, "usage: go run ./tests/services/run [-only SERVERS] [-times] [-- COMMAND ARGUMENTS...]")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
-	options := services.Options{Install: true, Log: os.Stderr}
+	options := services.Options{Install: true, Log: os.Stderr, LogCPU: *times}
 	if *only != "" {
 		options.Only = strings.Split(*only, ",")
 	}
