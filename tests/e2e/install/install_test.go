@@ -1,4 +1,4 @@
-// Package install uses the library as somebody does who has no checkout of it.
+// Package install tests the installation of the library and the CLI from outside the workspace.
 package install
 
 import (
@@ -121,7 +121,7 @@ func (s service) write(name, text string) {
 	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
 }
 
-// requirements are the modules that the service's go.mod names, with their versions.
+// requirements returns the version of each module in the service's go.mod.
 func (s service) requirements() map[string]string {
 	var file struct {
 		Require []struct{ Path, Version string }
@@ -134,7 +134,7 @@ func (s service) requirements() map[string]string {
 	return versions
 }
 
-// A service gets the requirements of what it links. What only our programs and tests need raises nothing of it.
+// Adding the library must not upgrade dependencies that only the project's programs and tests need.
 func (from source) getRaisesOnlyWhatIsLinked(t *testing.T) {
 	own := []string{
 		"github.com/spf13/cobra@v1.8.0", "github.com/prometheus/client_golang@v1.20.2", "github.com/lib/pq@v1.10.9",
