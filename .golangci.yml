@@ -1,7 +1,7 @@
 version: "2"
 
 run:
-  timeout: 30m # a new and busy machine compiles everything first
+  timeout: 30m # allows for an empty build cache on a busy machine
   build-tags: [matrix] # adds the tests of make test-matrix
 
 linters:
@@ -10,13 +10,13 @@ linters:
     - depguard # the import rules below
     - dupword
     - errcheck
-    - errorlint # errors cross transactions and middlewares wrapped: == and type assertions would miss them
+    - errorlint # transactions and middlewares wrap errors, so == and type assertions would miss them
     - forbidigo # only internal/base/introspect reads private details
     - govet
     - ineffassign
     - misspell
-    - nolintlint # a silenced finding names its linter and says why
-    - revive # every exported name of a library package is explained
+    - nolintlint # a nolint directive must name its linter and give a reason
+    - revive # every exported name of a library package needs a doc comment
     - rowserrcheck # a result set that ends early must not look complete
     - sqlclosecheck
     - staticcheck
@@ -48,9 +48,9 @@ linters:
         - name: unexported-return
     testifylint:
       disable:
-        - require-error # a test may well go on after an error it did not expect
+        - require-error # a test may continue after an unexpected error
 
-    # Who may import whom. Packages that a user's service links stay free of drivers, so that it links only its own.
+    # Import rules. Core packages import no drivers, so that a service links only the drivers that it uses.
     depguard:
       rules:
         # The layers of ARCHITECTURE.md, from the bottom.
@@ -233,7 +233,7 @@ linters:
               desc: package migrate is the one that runs migrations
 
   exclusions:
-    # Not the built-in presets: they would also hide missing comments on exported names.
+    # The built-in presets are not used, because they would also hide missing comments on exported names.
     generated: strict
     rules:
       - path: (^|/)(internal/(base/introspect|testutil)|tests|examples)/|_test\.go$
@@ -242,16 +242,16 @@ linters:
       - path: (^|/)(uow/(context|txor|mysqluow/results)|internal/ambient/sql_rows)\.go$
         linters: [forbidigo]
         text: use of `(reflect\.(Type|TypeFor|Interface)|t\.Kind)`
-      # Tests and programs are read from the top, their exported names are nobody's interface.
-      # Not tests/storetest, which others call.
+      # Exported names in tests and programs are not public API, so they need no doc comments.
+      # tests/storetest is public API and is not listed here.
       - path: (^|/)(tests/(e2e|docs|services|internal/(gotest|repository)|bench)|internal/testutil/(services|testlog)|examples|cmd)/|_test\.go$
         linters: [revive]
         text: should have (a package comment|comment or be unexported)
-      # What a test or an example leaves open ends with it; a failure to close is not what it is about.
+      # Tests and examples may ignore Close errors, because their resources are released on exit.
       - path: (^|/)examples/|_test\.go$
         linters: [errcheck]
         text: \.Close` is not checked
-      # Rows of test data are SQL, where NULL, NULL is no slip.
+      # SQL test data repeats NULL intentionally.
       - path: _test\.go$
         linters: [dupword]
         text: NULL

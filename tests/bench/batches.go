@@ -36,7 +36,7 @@ func batchSides(t *T, d driver) []side {
 	}
 }
 
-// one does for each message what the other side does.
+// one runs one statement per message, as the baseline does.
 func (c *consuming) one(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 	for _, msg := range messages {
 		if err := c.a.effect(ctx, msg.UUID); err != nil {
@@ -46,7 +46,7 @@ func (c *consuming) one(ctx context.Context, messages []*message.Message) ([]*me
 	return nil, nil
 }
 
-// all does for the batch what a batch is made for.
+// all runs one statement for the whole batch.
 func (c *consuming) all(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 	ids := make([]string, len(messages))
 	for i, msg := range messages {

@@ -16,11 +16,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	runChild() // the test binary is what the cases start as a process of its own
+	runChild() // the cases run the test binary as their child process
 	os.Exit(m.Run())
 }
 
-// Every case runs, checks its rows and messages, and measures what its lines compare.
+// Every case passes its row and message checks, and produces the figures for its table rows.
 func TestEveryCaseRuns(t *testing.T) {
 	s := servers{os.Getenv(services.PostgresVariable), os.Getenv(services.AMQPVariable), os.Getenv(services.MySQLVariable)}
 	if s.postgres == "" || s.rabbitmq == "" || s.mariadb == "" {
@@ -86,7 +86,7 @@ func TestReportHasARowForEachLine(t *testing.T) {
 	require.NoError(t, run(t.Context(), []string{"-table", table, "-chart", filepath.Join(dir, "z.svg")}, io.Discard, io.Discard))
 }
 
-// A case that fails is a row that says so, whatever it did before; the ratio is taken within rounds.
+// A case that fails, panics or omits a figure reports the error in its result, and its cleanups still run.
 func TestFailureOfOneCase(t *testing.T) {
 	s := settings{options: options{rounds: 2}, order: rand.New(rand.NewPCG(1, 1))}
 	cleaned := 0

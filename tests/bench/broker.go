@@ -16,13 +16,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// queue is a durable queue that a case has to itself, reached through the default exchange.
+// queue is a durable queue for a single case. Messages reach it through the default exchange.
 type queue struct {
 	name string
 	conn *amqp.Connection
 
 	mu      sync.Mutex
-	channel *amqp.Channel // for what is not measured
+	channel *amqp.Channel // for setup and checks, which are not measured
 }
 
 func newQueue(t *T) *queue {
@@ -41,7 +41,7 @@ func newQueue(t *T) *queue {
 	return q
 }
 
-// depth is how many messages are ready.
+// depth returns the number of ready messages.
 func (q *queue) depth(t *T) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -55,7 +55,7 @@ func (q *queue) empty(t *T) {
 	require.NoError(t, err)
 }
 
-// publishing is a message as watermill-amqp writes it.
+// publishing returns a message in watermill-amqp's format.
 func publishing(id string, body []byte) amqp.Publishing {
 	return amqp.Publishing{
 		DeliveryMode: amqp.Persistent, MessageId: id, Body: body,
@@ -63,7 +63,7 @@ func publishing(id string, body []byte) amqp.Publishing {
 	}
 }
 
-// fill publishes messages under these ids, each confirmed.
+// fill publishes a message for each ID and waits for the confirms.
 func (q *queue) fill(t *T, ids []string) {
 	p := newPipeline(t, q.conn, 500)
 	for _, id := range ids {
@@ -73,8 +73,8 @@ func (q *queue) fill(t *T, ids []string) {
 	require.NoError(t, p.channel.Close())
 }
 
-// pipeline publishes by the bare client with a window of deferred confirms: the fastest there is, and no more than that.
-// It is not safe for concurrent use.
+// pipeline publishes directly with the AMQP client and a window of deferred confirms, as the fastest possible
+// baseline. It is not safe for concurrent use.
 type pipeline struct {
 	channel *amqp.Channel
 	window  int
@@ -99,7 +99,7 @@ func (p *pipeline) publish(ctx context.Context, key string, msg amqp.Publishing)
 	return err
 }
 
-// await waits for the oldest n.
+// await waits for the n oldest confirms.
 func (p *pipeline) await(ctx context.Context, n int) error {
 	for _, confirmation := range p.flight[:n] {
 		if ok, err := confirmation.WaitContext(ctx); err != nil {
@@ -127,7 +127,7 @@ func stockSubscriber(t *T, prefetch int) message.Subscriber {
 	return subscriber
 }
 
-// stockPublisher is watermill-amqp's with confirms.
+// stockPublisher returns watermill-amqp's publisher with confirms enabled.
 func stockPublisher(t *T, channels int) message.Publisher {
 	config := stockConfig(t, 1)
 	config.Publish.ConfirmDelivery, config.Publish.ChannelPoolSize = true, channels
@@ -137,10 +137,10 @@ func stockPublisher(t *T, channels int) message.Publisher {
 	return publisher
 }
 
-// pollDepth is how often somebody looks whether all messages are published.
+// pollDepth is the interval for polling a queue's depth or a row count.
 const pollDepth = 2 * time.Millisecond
 
-// eventually polls until what is asked is so. It is a watch, not a measurement: what it asks must cost next to nothing.
+// eventually polls until the condition holds. The condition must be cheap, so that polling does not affect the measurement.
 func eventually(t *T, every time.Duration, so func() bool) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -153,7 +153,7 @@ func eventually(t *T, every time.Duration, so func() bool) {
 	}
 }
 
-// confirmedPublisher is the library's.
+// confirmedPublisher returns the library's publisher, wrapped in a counter.
 func confirmedPublisher(t *T) eachCounter {
 	publisher, err := newConfirmedPublisher(t.rabbitmq)
 	require.NoError(t, err)
@@ -165,7 +165,7 @@ func newConfirmedPublisher(url string) (*rabbitmq.Publisher, error) {
 	return rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(url)}, watermill.NopLogger{})
 }
 
-// subscriber is the library's.
+// subscriber returns the library's RabbitMQ subscriber.
 func subscriber(t *T, inFlight int) message.Subscriber {
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(t.rabbitmq), InFlight: inFlight}, watermill.NopLogger{})
 	require.NoError(t, err)

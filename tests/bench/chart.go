@@ -35,7 +35,7 @@ func drawChart(path string, results []result) error {
 	labels := make([]string, len(lines))
 	least, most := 1.0, 1.0
 	for i, l := range lines {
-		y := float64(len(lines) - 1 - i) // the first on top
+		y := float64(len(lines) - 1 - i) // draw the first row at the top
 		medians[i] = plotter.XY{X: l.Value.Median, Y: y}
 		bounds.XErrors[i].Low, bounds.XErrors[i].High = l.Value.Median-l.Value.Low, l.Value.High-l.Value.Median
 		labels[len(lines)-1-i] = fmt.Sprintf("%s  %s", l.ID, l.What)
@@ -64,7 +64,7 @@ func drawChart(path string, results []result) error {
 	return p.Save(12*vg.Inch, vg.Length(len(lines))*0.32*vg.Inch+1.2*vg.Inch, path)
 }
 
-// charted are the lines that compare throughputs.
+// charted returns the rows that compare throughputs.
 func charted(results []result) []lineResult {
 	var lines []lineResult
 	for _, r := range results {

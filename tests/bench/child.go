@@ -29,11 +29,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// childVariable carries the job of a process of its own: memory can be told only for one, and a consumer in another
-// process can learn of our commits only through the database.
+// childVariable holds the job of a child process. Cases use a child to measure its memory separately, or to run
+// a consumer that can learn of commits only through the database.
 const childVariable = "WATERMILL_INBOX_BENCH_CHILD"
 
-// childJob is what a child does until its standard input is closed.
+// childJob describes the work of a child process, which runs until its standard input is closed.
 type childJob struct {
 	Forward string // DSN of the outbox to forward
 	Consume string // DSN of the database in which messages of Queue are handled
@@ -42,10 +42,10 @@ type childJob struct {
 	Keyed   bool   // the messages of Queue have ordering keys
 	Stored  string // name of the remoteQueues entry to consume instead of Queue
 	Times   bool   // print the time of each message, in Unix nanoseconds
-	After   int    // messages after which it prints its memory; 0: never
+	After   int    // print peak memory after this many messages; 0 means never
 }
 
-// runChild does the job that the environment names, and ends the process; without one it returns.
+// runChild runs the job in childVariable and exits the process. It returns only if there is no job.
 func runChild() {
 	text := os.Getenv(childVariable)
 	if text == "" {
@@ -53,7 +53,7 @@ func runChild() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // its end is ours, also when the parent was killed
+		_, _ = io.Copy(io.Discard, os.Stdin) // returns when the parent closes stdin or is killed
 		stop()
 	}()
 	var job childJob
@@ -91,7 +91,7 @@ func (j childJob) do(ctx context.Context) error {
 	return j.runConsumer(ctx, newWork(pool))
 }
 
-// count returns what is called for each message done. At the given number it prints what the process holds in memory.
+// count returns a callback for each finished message. The callback prints the peak memory after j.After messages.
 func (j childJob) count() func() {
 	var done atomic.Int64
 	return func() {
@@ -104,7 +104,7 @@ func (j childJob) count() func() {
 	}
 }
 
-// runForwarder is a forwarder with the library's defaults. It calls count for each message published.
+// runForwarder runs a forwarder with the library's defaults. It calls count for each published message.
 func runForwarder(ctx context.Context, url string, store *outboxstore.Store, count func()) error {
 	publisher, err := newConfirmedPublisher(url)
 	if err != nil {
@@ -155,7 +155,7 @@ func (j childJob) runConsumer(ctx context.Context, work *uow.UnitOfWork) error {
 	return r.Run(ctx)
 }
 
-// residentPeak is the greatest resident size of this process so far, in kilobytes.
+// residentPeak returns the peak resident set size of this process, in kilobytes.
 func residentPeak() int {
 	text, _ := os.ReadFile("/proc/self/status")
 	for line := range strings.Lines(string(text)) {
@@ -167,7 +167,7 @@ func residentPeak() int {
 	return 0
 }
 
-// child is a process that does a job.
+// child is a process that runs a childJob.
 type child struct {
 	t     *T
 	cmd   *exec.Cmd
@@ -191,7 +191,7 @@ func startChild(t *T, job childJob) *child {
 	return &child{t: t, cmd: cmd, stdin: stdin, lines: bufio.NewScanner(stdout)}
 }
 
-// number is the next line that the child prints.
+// number reads the child's next output line as an integer.
 func (c *child) number() int {
 	require.True(c.t, c.lines.Scan(), "the child ended before it had done its work: %v", c.lines.Err())
 	n, err := strconv.Atoi(c.lines.Text())
@@ -199,7 +199,7 @@ func (c *child) number() int {
 	return n
 }
 
-// stop ends the child gently and checks that it did so without an error.
+// stop shuts the child down gracefully and checks that it exits without an error.
 func (c *child) stop() {
 	require.NoError(c.t, c.stdin.Close())
 	for c.lines.Scan() {

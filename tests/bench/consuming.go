@@ -45,12 +45,12 @@ func consumingCases() []benchmark {
 	})
 }
 
-// consuming is a queue and a database between which routers are measured.
+// consuming holds the queue and the database of a router benchmark.
 type consuming struct {
 	queue *queue
 	db    database
 	a     access
-	// published is closed when the events that the handlers return are out; nil where they return none.
+	// published is closed when all events from the handlers are published. It is nil if the handlers return no events.
 	published <-chan struct{}
 }
 
@@ -60,14 +60,14 @@ func openConsuming(t *T, d driver) *consuming {
 	return c
 }
 
-// runnable is a router of ours or of Watermill.
+// runnable is the library's router or Watermill's.
 type runnable interface {
 	AddMiddleware(m ...message.HandlerMiddleware)
 	Run(ctx context.Context) error
 }
 
-// measure lets a router handle n messages and returns how many it did a second, from the first delivery to the last
-// commit, or to the last event that is published: setting up subscriptions is no part of it.
+// measure runs a router on n messages and returns messages per second. It measures from the first delivery to the last
+// commit or published event, which excludes subscription setup.
 func (c *consuming) measure(t *T, n int, inbox bool, open func(t *T) runnable) float64 {
 	return c.measureIDs(t, newIDs(n), inbox, open)
 }
@@ -132,7 +132,7 @@ func consumingSides(t *T, d driver) []side {
 	}
 }
 
-// documentedSides compares the README's program with what Watermill's documentation shows.
+// documentedSides compares the README's program with the setup in Watermill's documentation.
 func documentedSides(t *T) []side {
 	c := openConsuming(t, libPQ)
 	return []side{
@@ -148,7 +148,7 @@ func documentedSides(t *T) []side {
 	}
 }
 
-// ours is the library's router: one handler, 16 messages at a time, one consumer name.
+// ours returns the library's router with one handler, which processes 16 messages concurrently under one consumer name.
 func (c *consuming) ours(t *T) runnable {
 	r, err := router.New(router.Config{UnitOfWork: c.a.work, Inbox: inboxstore.New(c.a.work)}, nil)
 	require.NoError(t, err)
@@ -158,7 +158,7 @@ func (c *consuming) ours(t *T) runnable {
 	return r
 }
 
-// shared is ours with the same handler, whose messages share transactions.
+// shared is like ours, but the messages share transactions.
 func (c *consuming) shared(most int) func(*T) runnable {
 	return func(t *T) runnable {
 		r, err := router.New(router.Config{UnitOfWork: c.a.work, Inbox: inboxstore.New(c.a.work)}, nil)
@@ -170,8 +170,8 @@ func (c *consuming) shared(most int) func(*T) runnable {
 	}
 }
 
-// stock is Watermill's router with a handler for each subscription, as one gets many messages at a time there. Each
-// opens its own transaction, with a hand-written inbox or none.
+// stock builds Watermill's router with one handler per subscription, which is how it achieves concurrency. Each
+// handler opens its own transaction, and uses a hand-written inbox if s is not nil.
 func (c *consuming) stock(subscriptions, prefetch int, s *staging, middlewares ...message.HandlerMiddleware) func(*T) runnable {
 	handle := handWritten(c.a, s)
 	return func(t *T) runnable {

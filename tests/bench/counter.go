@@ -8,9 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// counter counts what a publisher has published, for the sides that run until somebody stops them. It says when the last
-// message is through: whoever looked every few milliseconds, at the broker or at the count, would take computing time from
-// these sides alone.
+// counter counts published messages and signals the last one, for sides that run until they are stopped. Polling the
+// broker or the count instead would take CPU time from only those sides.
 type counter struct {
 	message.Publisher
 
@@ -28,7 +27,7 @@ func (c *counter) Publish(topic string, messages ...*message.Message) error {
 	return err
 }
 
-// reaches counts from now on, and closes the channel when there are n.
+// reaches resets the count and returns a channel that is closed after n messages.
 func (c *counter) reaches(n int) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,14 +45,14 @@ func (c *counter) add(n int) {
 	}
 }
 
-// count is how many messages there are so far.
+// count returns the number of messages published so far.
 func (c *counter) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.published
 }
 
-// eachCounter is a counter of a publisher that takes many messages in a call.
+// eachCounter is a counter for an outboxstore.EachPublisher.
 type eachCounter struct {
 	*counter
 	each outboxstore.EachPublisher

@@ -14,19 +14,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-// effectsTable is what the handlers write to: one row for each message handled.
+// The handlers write one row to the effects table for each message.
 const (
 	effectsTable = `CREATE TABLE effects (message_id text NOT NULL, written_at timestamptz NOT NULL DEFAULT now())`
 	insertEffect = `INSERT INTO effects (message_id) VALUES ($1)`
-	// insertEffects takes ids with commas between them, which every driver can send.
+	// insertEffects takes the IDs as a comma-separated string, which every driver can send.
 	insertEffects = `INSERT INTO effects (message_id) SELECT unnest(string_to_array($1::text, ','))`
 )
 
-// database is one that a case has to itself, with the library's tables and the handlers' one.
+// database is a database for a single case, with the library's tables and the effects table.
 type database struct {
 	dsn    string
-	db     *sql.DB  // for what is not measured
-	tables []string // that measurements write to
+	db     *sql.DB  // for setup and checks, which are not measured
+	tables []string // tables that the measurements write to
 }
 
 func newDatabase(t *T) database {
@@ -40,7 +40,7 @@ func newDatabase(t *T) database {
 	return db
 }
 
-// createDatabase makes one that is dropped when the case ends. A dialect has the name of its driver.
+// createDatabase creates a database that is dropped when the case ends. It uses the dialect's name as the driver name.
 func createDatabase(t *T, d dialect.Dialect, server string) (name string) {
 	name = "bench_" + strings.ToLower(rand.Text()[:16])
 	db, err := sql.Open(d.Name, server)
@@ -59,7 +59,7 @@ func createDatabase(t *T, d dialect.Dialect, server string) (name string) {
 	return name
 }
 
-// openDatabase makes the tables in a new one.
+// openDatabase connects to a new database and creates its tables.
 func openDatabase(t *T, d dialect.Dialect, dsn, effects string, more ...string) database {
 	db, err := sql.Open(d.Name, dsn)
 	require.NoError(t, err)
@@ -80,7 +80,7 @@ func (d database) count(t *T, query string) (n int) {
 	return n
 }
 
-// empty takes back what a measurement wrote, so that each begins on small tables.
+// empty truncates the tables, so that each measurement starts from the same state.
 func (d database) empty(t *T) {
 	for _, table := range d.tables {
 		d.exec(t, `TRUNCATE TABLE `+table)
@@ -93,7 +93,7 @@ func (d database) requireEffects(t *T, n int) {
 	require.Equal(t, n, d.count(t, `SELECT count(DISTINCT message_id) FROM effects`), "messages with an effect")
 }
 
-// requireHandled checks that each of n messages has exactly one effect, and with an inbox one row there.
+// requireHandled checks that each of n messages has exactly one effect and, if inbox is set, one inbox row.
 func (d database) requireHandled(t *T, n int, inbox bool) {
 	d.requireEffects(t, n)
 	rows := 0

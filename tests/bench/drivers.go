@@ -31,38 +31,38 @@ var (
 	mariaDB = driver{"MariaDB", newMariaDB, openMariaDB}
 )
 
-// access is what the cases need of a driver: our unit of work, and the same work done by hand.
+// access holds a driver's operations, both through the library's unit of work and hand-written.
 type access struct {
 	work *uow.UnitOfWork
-	db   *sql.DB // nil with a pool of pgx's own
+	db   *sql.DB // nil for a native pgx pool
 	// effect is the handler's own INSERT, in the unit of work of ctx.
 	effect func(ctx context.Context, id string) error
-	// effects is the same for a batch, in one statement. Nil on MariaDB.
+	// effects is like effect, but inserts a whole batch in one statement. It is nil on MariaDB.
 	effects func(ctx context.Context, ids []string) error
-	// transaction runs fn in a transaction of the driver's own, as a service without the library would.
+	// transaction runs fn in a plain driver transaction, as a service without the library would.
 	transaction func(ctx context.Context, fn func(tx byHand) (commit bool, err error)) error
 }
 
-// byHand is a transaction of the driver's own.
+// byHand is a plain driver transaction.
 type byHand interface {
 	// effect is the handler's INSERT.
 	effect(ctx context.Context, id string) error
-	// stage runs a statement that stages an inbox row, and reports whether the message is fresh.
+	// stage inserts an inbox row and reports whether the message is new.
 	stage(ctx context.Context, s *staging, id string) (fresh bool, err error)
 }
 
-// staging is a statement that stages an inbox row.
+// staging is a statement that inserts an inbox row.
 type staging struct {
 	text     string
 	args     func(id string) []any
-	answers  bool // with the state of the row; else by the number of rows inserted
-	prepared bool // on database/sql, which pgx does by itself
+	answers  bool // the statement returns the row's state instead of a row count
+	prepared bool // prepare it on database/sql; pgx does so automatically
 }
 
 const consumer = "billing"
 
-// A hand-written inbox is measured with the least that can be sent, and with the very statement that the library uses,
-// whose text comes from the library so that the two stay the same.
+// The hand-written inbox is measured with a minimal INSERT and with the library's statement. sameStaging loads the
+// latter from the dialect, so that it cannot diverge.
 var (
 	bareStaging  = &staging{`INSERT INTO inbox_messages (consumer, message_id) VALUES ($1, $2) ON CONFLICT DO NOTHING`, plainKey, false, true}
 	naiveStaging = &staging{bareStaging.text, plainKey, false, false}
@@ -79,8 +79,8 @@ func sameStaging(t *T) *staging {
 
 func fresh(state *string) bool { return state != nil && *state == "fresh" }
 
-// openSQL opens a pool of database/sql. The handler's INSERT is prepared for all sides: with lib/pq it would take two
-// round trips otherwise, and the inbox would look cheaper than it is beside it.
+// openSQL opens a database/sql pool. All sides prepare the handler's INSERT. Unprepared, it takes two round trips with
+// lib/pq, which would understate the relative cost of the inbox.
 func openSQL(driverName string) func(*T, string, int) access {
 	return func(t *T, dsn string, connections int) access {
 		db, err := sql.Open(driverName, dsn)
@@ -103,14 +103,14 @@ func openSQL(driverName string) func(*T, string, int) access {
 	}
 }
 
-// keep lets a pool have so many connections, and keep them until the case ends.
+// keep sets the pool's open and idle connection limits, and closes the pool when the case ends.
 func keep(t *T, db *sql.DB, connections int) {
 	db.SetMaxOpenConns(connections)
 	db.SetMaxIdleConns(connections)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 }
 
-// sqlAccess is what all drivers of database/sql have in common.
+// sqlAccess returns the operations that all database/sql drivers share.
 func sqlAccess(db *sql.DB, d dialect.Dialect, hand func(*sql.Tx) byHand) access {
 	return access{
 		work: uow.New(uow.SQL(db), d), db: db,
@@ -137,7 +137,7 @@ func sqlAccess(db *sql.DB, d dialect.Dialect, hand func(*sql.Tx) byHand) access 
 
 type sqlTx struct {
 	tx       *sql.Tx
-	prepared map[string]*sql.Stmt // by their text
+	prepared map[string]*sql.Stmt // keyed by SQL text
 }
 
 func (s sqlTx) effect(ctx context.Context, id string) error {

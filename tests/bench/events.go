@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// eventCases are an ordinary service: its handler writes a row and returns an event, which goes through the outbox.
+// eventCases measure a typical service, whose handler writes a row and returns an event for the outbox.
 func eventCases() []benchmark {
 	return []benchmark{{
 		name: "H7 events",
@@ -24,7 +24,7 @@ func eventCases() []benchmark {
 
 func eventSides(t *T) []side {
 	c, n := openConsuming(t, libPQ), t.size(4000)
-	c.a = libPQ.open(t, c.db.dsn, workers+4) // the forwarder takes some as well
+	c.a = libPQ.open(t, c.db.dsn, workers+4) // extra connections for the forwarder
 	events, publisher := newQueue(t), confirmedPublisher(t)
 	// returning measures handlers that return an event each, with the forwarder in the same process.
 	returning := func(name string, open func(t *T) message.Subscriber) side {

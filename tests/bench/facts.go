@@ -12,7 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// facts say where and with what a run was made: figures do not travel without them.
+// facts describe the hardware, versions and settings of a run, which are needed to interpret its figures.
 type facts []fact
 
 type fact struct {
@@ -20,7 +20,8 @@ type fact struct {
 	Value string `json:"value"`
 }
 
-// gatherFacts refuses a database that does not wait for the disk: commits would cost nothing there, and so would we.
+// gatherFacts collects the facts of a run. It rejects a database that does not flush commits to disk, which would
+// understate the library's cost.
 func gatherFacts(ctx context.Context, s servers, o options) (facts, error) {
 	postgres, err := show(ctx, "postgres", s.postgres, "current_setting('%s')",
 		"server_version", "fsync", "synchronous_commit", "full_page_writes", "shared_buffers", "max_wal_size")
@@ -57,7 +58,7 @@ func gatherFacts(ctx context.Context, s servers, o options) (facts, error) {
 	}, nil
 }
 
-// show asks a server for its settings of these names.
+// show returns the values of the named server settings.
 func show(ctx context.Context, driver, dsn, expression string, names ...string) (map[string]string, error) {
 	db, err := sql.Open(driver, dsn)
 	if err != nil {
@@ -75,7 +76,7 @@ func show(ctx context.Context, driver, dsn, expression string, names ...string) 
 	return shown, nil
 }
 
-// processor is what Linux calls it.
+// processor returns the CPU model name that Linux reports.
 func processor() string {
 	text, _ := os.ReadFile("/proc/cpuinfo")
 	for line := range strings.Lines(string(text)) {
@@ -86,7 +87,7 @@ func processor() string {
 	return "unknown processor"
 }
 
-// versions are those of the modules compared.
+// versions returns the versions of the compared modules.
 func versions() string {
 	info, _ := debug.ReadBuildInfo()
 	if info == nil {

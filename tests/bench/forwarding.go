@@ -17,7 +17,7 @@ const (
 	handLoops    = 4
 )
 
-// forwarderConfig is the library's forwarder with a publisher that pipelines: a whole batch may be in flight.
+// forwarderConfig configures the forwarder for a pipelining publisher, so that a whole batch can be in flight.
 func forwarderConfig(keep bool) outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{Batch: forwardBatch, Workers: forwardBatch, DeleteForwarded: !keep}
 }
@@ -63,7 +63,7 @@ func brokerSides(t *T) []side {
 	publisher, loops := confirmedPublisher(t), newLoops(t)
 	stockCounter := &counter{Publisher: stockPublisher(t, 1)}
 	stock := newStock(o.database, stockCounter)
-	n, few := t.size(20_000), t.size(4000) // Watermill's takes a tenth of the messages: it is better off, its polls sort the backlog
+	n, few := t.size(20_000), t.size(4000) // Watermill's forwarder gets fewer messages, which favors it: each poll sorts the backlog
 
 	measure := func(name string, keep bool, forward func(t *T, keep bool) time.Duration) side {
 		return func(t *T) figures {
@@ -95,7 +95,7 @@ func brokerSides(t *T) []side {
 	}
 }
 
-// loops are the workers of the hand-written forwarder, each on a connection of its own.
+// loops are the workers of the hand-written forwarder. Each has a separate connection.
 type loops []*pipeline
 
 func newLoops(t *T) loops {
@@ -147,7 +147,7 @@ func claimSides(t *T) []side {
 	}
 }
 
-// claimAll claims and completes until nothing is left, as forwarders would whose publishers take no time.
+// claimAll claims and completes all rows without publishing them, and returns the elapsed time.
 func claimAll(t *T, store *outboxstore.Store, loops int) time.Duration {
 	return parallel(t, loops, loops, func(ctx context.Context, i int) error {
 		request := outboxstore.ClaimRequest{Owner: fmt.Sprint("loop-", i), Limit: forwardBatch, Lease: time.Minute}
@@ -167,7 +167,7 @@ func claimAll(t *T, store *outboxstore.Store, loops int) time.Duration {
 	})
 }
 
-// slow is a publisher that takes its time, as a broker or an HTTP API far away does.
+// slow is a publisher that simulates the latency of a remote broker or HTTP API.
 type slow struct{}
 
 func (slow) Publish(_ string, messages ...*message.Message) error {
@@ -204,7 +204,8 @@ func slowSides(t *T) []side {
 	}
 }
 
-// oneKeySides: rows of one key go one by one, each after the confirm of the one before, so the round trip is the limit.
+// oneKeySides measures rows with a single ordering key. Each row waits for the previous confirm, so the round trip
+// limits the throughput.
 func oneKeySides(t *T) []side {
 	o, q := newOutbox(t), newQueue(t)
 	publisher, n := confirmedPublisher(t), t.size(1000)

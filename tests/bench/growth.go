@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// growthCases compare what each operation takes on large tables with what it takes on small ones.
+// growthCases compare the cost of each operation on large and small tables.
 func growthCases(full bool) []benchmark {
 	sizes := []int{1_000_000}
 	if full {
@@ -25,7 +25,7 @@ func growthCases(full bool) []benchmark {
 	for _, large := range sizes {
 		for _, ids := range []idKind{timeOrdered, random} {
 			bound := atMost(1.3)
-			if ids == random { // what they cost is stated: they spread over the whole index
+			if ids == random { // no target, because random IDs spread over the whole index
 				bound = target{}
 			}
 			over := fmt.Sprintf(", %s ids, %s / 1,000 rows", ids, number(float64(large)))
@@ -47,7 +47,7 @@ func growthCases(full bool) []benchmark {
 			name: fmt.Sprintf("G1 outbox of %s rows", number(float64(large))),
 			lines: []line{
 				{"G1", "claim of 100" + over, "ms", "claim large", "claim small", atMost(1.3)},
-				// They count up to a bound, and so take longer until there are as many rows.
+				// Stats counts at most StatsLimit rows, so its time grows up to that table size.
 				{"G1", fmt.Sprintf("stats, %s / %s pending and as many published rows", number(float64(large)), number(outboxstore.StatsLimit)), "ms", "stats large", "stats bound", atMost(1.3)},
 				{"G1", "stats" + over, "ms", "stats large", "stats small", target{}},
 				{"G1", "append one outbox message" + over, "ms", "stage large", "stage small", atMost(1.3)},
@@ -77,7 +77,7 @@ func (k idKind) fresh() string {
 	return watermill.NewULID()
 }
 
-// expression gives row i an id in SQL: for ids in order of time one that comes before every ULID of today.
+// expression returns the SQL for the ID of row i. Time-ordered IDs sort before every current ULID.
 func (k idKind) expression() string {
 	if k == random {
 		return `gen_random_uuid()::text`
@@ -87,12 +87,12 @@ func (k idKind) expression() string {
 
 const (
 	purgeChunk = 1000
-	// retention is longer ago than anything that is measured was written; rows to be purged are older.
+	// retention is long enough that a purge deletes only the rows that were backdated for it.
 	retention = 24 * time.Hour
-	timed     = 100 // operations of each kind a round; one after the other, of which the median counts
+	timed     = 100 // sequential operations of each kind per round; the median is reported
 )
 
-// times runs an operation some times in a row and gives the median, in milliseconds.
+// times runs operation n times in sequence and returns the median duration in milliseconds.
 func times(t *T, n int, operation func(i int) error) float64 {
 	took := make([]float64, n)
 	for i := range n {
@@ -104,7 +104,7 @@ func times(t *T, n int, operation func(i int) error) float64 {
 	return quantile(took, 0.5)
 }
 
-// inboxGrowth fills an inbox with rows that are kept and, before them, with one chunk to purge for each round.
+// inboxGrowth fills an inbox with one chunk of expired rows per round, followed by the retained rows.
 func inboxGrowth(t *T, name string, rows int, ids idKind) side {
 	db := newDatabase(t)
 	work := openPgx(t, db.dsn, 1).work
@@ -147,8 +147,8 @@ func inboxGrowth(t *T, name string, rows int, ids idKind) side {
 	}
 }
 
-// sample picks messages at random that are handled already, n for each round, so that no round finds those of another one
-// in the server's memory.
+// sample picks n random handled messages per round. Rounds use different messages, so that a round does not benefit
+// from rows that an earlier round has cached.
 func (d database) sample(t *T, n int) [][]string {
 	wanted := n * (t.rounds + 1)
 	rows, err := d.db.QueryContext(t.Context(), `SELECT message_id FROM inbox_messages WHERE recorded_at > now() - interval '1 day' ORDER BY random() LIMIT $1`, wanted)
@@ -171,12 +171,12 @@ func (d database) sample(t *T, n int) [][]string {
 	return parts
 }
 
-// walPosition is how many bytes of log the server has written.
+// walPosition returns the number of WAL bytes that the server has written.
 func (d database) walPosition(t *T) int {
 	return d.count(t, `SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint`)
 }
 
-// outboxGrowth fills an outbox with rows that wait and as many that are forwarded, and with chunks to purge.
+// outboxGrowth fills an outbox with equal numbers of pending and forwarded rows, and with expired chunks to purge.
 func outboxGrowth(t *T, name string, rows int) side {
 	o := newOutbox(t)
 	old := (t.rounds + 2) * purgeChunk
@@ -224,7 +224,7 @@ func outboxGrowth(t *T, name string, rows int) side {
 			}
 			return err
 		})
-		// As many rows wait at the next round as did at this one.
+		// Restore the number of pending rows for the next round.
 		completed, err := o.store.Complete(t.Context(), leases, true)
 		require.NoError(t, err)
 		require.Len(t, leases, completed)

@@ -11,10 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// workers is how many messages are handled at a time wherever nothing else is said.
+// workers is the default number of messages handled concurrently.
 const workers = 16
 
-// handlingCases need no broker: deliveries are calls of the middlewares (H1), and of duplicates (H5).
+// handlingCases call the middlewares directly, without a broker, for new messages (H1) and duplicates (H5).
 func handlingCases() []benchmark {
 	var all []benchmark
 	for _, d := range drivers {
@@ -74,14 +74,14 @@ func openHandling(t *T, d driver) *handling {
 	return h
 }
 
-// handle takes a message of that id.
+// handle processes the message with the given ID.
 type handle func(ctx context.Context, id string) error
 
 func (h handle) all(t *T, ids []string) time.Duration {
 	return parallel(t, workers, len(ids), func(ctx context.Context, i int) error { return h(ctx, ids[i]) })
 }
 
-// fresh measures messages that nobody knows.
+// fresh measures the handling of new messages.
 func (h *handling) fresh(name string, n int, inbox bool, take handle) side {
 	return func(t *T) figures {
 		h.db.empty(t)
@@ -91,14 +91,14 @@ func (h *handling) fresh(name string, n int, inbox bool, take handle) side {
 	}
 }
 
-// handled are the ids of messages that have been handled.
+// handled handles n new messages and returns their IDs.
 func (h *handling) handled(t *T, n int) []string {
 	ids := newIDs(n)
 	deliverer(h.a).all(t, ids)
 	return ids
 }
 
-// again measures messages that are handled already.
+// again measures the handling of duplicates.
 func (h *handling) again(name string, ids []string, take handle) side {
 	return func(t *T) figures {
 		took := take.all(t, ids)
@@ -120,7 +120,7 @@ func deliverer(a access) handle {
 	}
 }
 
-// handWritten handles a message as a careful service would by itself; without a statement it has no inbox.
+// handWritten handles a message as a careful service would without the library. If s is nil, it uses no inbox.
 func handWritten(a access, s *staging) handle {
 	return func(ctx context.Context, id string) error {
 		return a.transaction(ctx, func(tx byHand) (bool, error) {
@@ -134,10 +134,10 @@ func handWritten(a access, s *staging) handle {
 	}
 }
 
-// payload is what every message carries.
+// payload is the body of every message.
 var payload = []byte(`{"order_id":"8d7f0b2c-5f7a-4b1e-9a51-5b7b0c7d0f11","amount":1299,"currency":"EUR","lines":[1,2,3]}`)
 
-// newIDs makes ids as Watermill makes them by default.
+// newIDs returns n IDs in Watermill's default format.
 func newIDs(n int) []string {
 	ids := make([]string, n)
 	for i := range ids {

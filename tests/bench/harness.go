@@ -12,31 +12,30 @@ import (
 	"time"
 )
 
-// benchmark is one case: what is measured in turn, and which figures are compared.
+// benchmark is one case. It defines the sides to measure and the figures to compare.
 type benchmark struct {
 	name  string
 	lines []line
-	// open makes everything ready and returns the sides that take turns.
+	// open sets up the case and returns its sides, which are measured in turn.
 	open func(t *T) []side
 }
 
-// side is one of the things compared. Each call of measure is one round of it.
+// side is one of the compared implementations. Each call measures one round.
 type side func(t *T) figures
 
-// figures are what one round of a side has found, by name.
+// figures holds a side's measurements for one round, by name.
 type figures map[string]float64
 
-// line is one row of the table: the ratio of two figures, or one figure by itself.
+// line is one row of the table: the ratio of two figures, or a single figure.
 type line struct {
-	id, what string // the target's name in the table, and what is compared with what
+	id, what string // the row's ID and description
 	unit     string
-	// ours and baseline name figures. Without a baseline the figure itself is held against the target.
+	// ours and baseline are figure names. Without a baseline, the target applies to the figure itself.
 	ours, baseline string
 	target         target
 }
 
-// target is a bound on the ratio, or on the figure where there is no baseline. The zero target asks for nothing: the
-// figure is stated.
+// target is a limit on the ratio, or on the figure if there is no baseline. The zero value sets no limit.
 type target struct {
 	op    string // "≥", "≤", "<"
 	bound float64
@@ -55,14 +54,14 @@ func (t target) met(value float64) bool {
 	return value < t.bound
 }
 
-// settings are what every case of a run shares.
+// settings are shared by all cases of a run.
 type settings struct {
 	options
 	servers
 	order *rand.Rand
 }
 
-// servers are their addresses, with the rights of a superuser.
+// servers holds the server addresses, with superuser credentials.
 type servers struct{ postgres, rabbitmq, mariadb string }
 
 // T stands in for *testing.T, so that cases can be written with testify: the first failure ends the case.
@@ -75,7 +74,7 @@ type T struct {
 	errs     []error
 }
 
-// Context ends with the run.
+// Context returns a context that is canceled when the case or the run ends.
 func (t *T) Context() context.Context { return t.ctx }
 
 // Cleanup calls fn when the case ends, last registered first.
@@ -88,10 +87,10 @@ func (t *T) Errorf(format string, args ...any) {
 	t.errs = append(t.errs, fmt.Errorf(format, args...))
 }
 
-// FailNow ends the case, from its own goroutine.
+// FailNow stops the case. It must be called from the case's goroutine.
 func (t *T) FailNow() { runtime.Goexit() }
 
-// size is how many messages a measurement handles: n, or hardly any in short mode.
+// size returns the number of messages to measure: n times the scale, or at most 40 in short mode.
 func (t *T) size(n int) int {
 	if t.short {
 		return min(n, 40)
@@ -99,7 +98,7 @@ func (t *T) size(n int) int {
 	return max(1, int(float64(n)*t.scale))
 }
 
-// protect calls fn as testing calls a test: a failure or a panic ends it and nothing else.
+// protect runs fn in a new goroutine, so that FailNow or a panic stops only fn.
 func (t *T) protect(fn func()) {
 	done := make(chan struct{})
 	go func() {
@@ -120,10 +119,10 @@ func (t *T) failed() bool {
 	return len(t.errs) > 0
 }
 
-// patience bounds a case: one that waits for a message which never comes fails.
+// patience is the timeout of a case, so that a lost message causes a failure instead of a hang.
 const patience = 30 * time.Minute
 
-// measureCase runs a warm-up and then the rounds, each with its sides in another order.
+// measureCase runs a warm-up and then the rounds. It shuffles the sides in each round.
 func measureCase(ctx context.Context, b benchmark, s settings) result {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -188,5 +187,5 @@ func parallel(t *T, workers, n int, fn func(ctx context.Context, i int) error) t
 	return took
 }
 
-// rate is n things in the time they took, a second.
+// rate returns the number of operations per second.
 func rate(n int, took time.Duration) float64 { return float64(n) / took.Seconds() }

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// latencyCases time a message from its commit to the receiver while nothing else happens.
+// latencyCases measure the time from commit to delivery on an idle system.
 func latencyCases() []benchmark {
 	return []benchmark{{
 		name: "F5 latency",
@@ -36,7 +36,7 @@ func latencySides(t *T) []side {
 				require.NoError(t, <-ended)
 			}
 		}),
-		// The pause is longer than the poll, and at random, so that commits meet every phase of it.
+		// The delay is random and can exceed the poll interval, so that commits occur in every phase of the interval.
 		latencySide(t, "other", min(t.size(15), 15), 2*time.Second, func(t *T, o *outbox) (stop func()) {
 			child := startChild(t, childJob{Forward: o.dsn, AMQP: t.rabbitmq})
 			return child.stop
@@ -44,7 +44,7 @@ func latencySides(t *T) []side {
 	}
 }
 
-// latencySide sends messages one by one with pauses of up to the given time.
+// latencySide sends n messages one at a time, each after a random delay of up to pause.
 func latencySide(t *T, name string, n int, pause time.Duration, start func(*T, *outbox) (stop func())) side {
 	o, q := newOutbox(t), newQueue(t)
 	deliveries, err := q.channel.Consume(q.name, "", true, true, false, false, nil)
@@ -70,7 +70,7 @@ func latencySide(t *T, name string, n int, pause time.Duration, start func(*T, *
 	}
 	return func(t *T) figures {
 		stop := start(t, o)
-		send(t) // the forwarder is up
+		send(t) // wait until the forwarder is running
 		var took []float64
 		for range n {
 			time.Sleep(rand.N(pause))

@@ -1,4 +1,4 @@
-// Command bench measures what the library costs, and what it wins, against what people run today: Watermill alone, a
+// Command bench compares the library's performance with that of common alternatives: Watermill alone, a
 // naive inbox, Watermill's Deduplicator and forwarder, River, and hand-written loops on the bare drivers. It uses a real
 // Postgres, MariaDB and RabbitMQ, which it starts unless the environment names them (see internal/testutil/services).
 //
@@ -6,9 +6,9 @@
 //	go run ./tests/bench -against PROGRAM [-turn 2] [-run REGEXP] [-rounds 7] [-scale 1] [-json FILE]
 //	go run ./tests/bench -table FILE.md [-from FILE.json] [-chart FILE.svg]
 //
-// The sides of a case take turns within each round, in random order, and ratios are taken within rounds: what else
-// happens on the machine hits all of them. Every side checks its rows and messages at the end, so that a wrong result
-// cannot look fast. The exit code is 1 when a case failed; a target that was missed is only said.
+// The sides of a case take turns within each round, in random order, and ratios are taken within rounds, so that
+// background load affects all sides. Every side checks its rows and messages at the end, so that a wrong result
+// cannot look fast. The exit code is 1 if a case fails. A missed target is only reported.
 package main
 
 import (
@@ -28,7 +28,7 @@ import (
 )
 
 func main() {
-	runChild() // does not return in a process that a case has started
+	runChild() // does not return in a child process
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := 0
 	if err := run(ctx, os.Args[1:], os.Stdout, os.Stderr); err != nil {
@@ -186,7 +186,7 @@ func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, o
 	return err
 }
 
-// cases are all there are, in the order of the table.
+// cases returns all cases in table order.
 func cases(full bool) []benchmark {
 	var all []benchmark
 	for _, family := range [][]benchmark{

@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
-// mariaDBCases compare the library on MariaDB with the library on Postgres, both by database/sql, and with what one writes by
-// hand on MariaDB.
+// mariaDBCases compare the library on MariaDB with the library on Postgres, both through database/sql, and with a
+// hand-written inbox on MariaDB.
 func mariaDBCases() []benchmark {
 	return []benchmark{
 		{
@@ -67,7 +67,7 @@ func mariaDBCases() []benchmark {
 	}
 }
 
-// producing measures transactions that write a row and stage a message.
+// producing measures transactions that write a row and enqueue a message.
 func (h *handling) producing(name string) side {
 	store := outboxstore.New(h.a.work)
 	return func(t *T) figures {
@@ -86,7 +86,7 @@ func (h *handling) producing(name string) side {
 	}
 }
 
-// forwarding measures messages that are staged together, and what forwarders then do on the database.
+// forwarding measures batch appends, and then the forwarder's database operations on those rows.
 func (h *handling) forwarding(together, claimed string) side {
 	store := outboxstore.New(h.a.work)
 	return func(t *T) figures {
@@ -98,7 +98,7 @@ func (h *handling) forwarding(together, claimed string) side {
 			return err
 		})
 		h.db.requireStaged(t, calls*each)
-		claiming := claimAll(t, store, 2) // on MariaDB a third loop may find nothing while two are at it, and end
+		claiming := claimAll(t, store, 2) // on MariaDB, a third loop may find no rows while two are claiming, and exit early
 		h.db.requireStaged(t, 0)
 		return figures{together: rate(calls*each, staging), claimed: rate(calls*each, claiming)}
 	}
@@ -120,7 +120,7 @@ func newMariaDB(t *T) database {
 	return openDatabase(t, dialect.MySQL, config.FormatDSN(), mariaEffects, "outbox_messages_ids")
 }
 
-// mariaEffects has a primary key: tables without one share a lock here.
+// mariaEffects has a primary key, because MariaDB tables without one share a lock.
 const mariaEffects = `
 	CREATE TABLE effects (
 		id bigint NOT NULL AUTO_INCREMENT PRIMARY KEY, message_id varchar(255) NOT NULL, written_at datetime(6) NOT NULL DEFAULT now(6))`
@@ -134,7 +134,7 @@ func openMariaDB(t *T, dsn string, connections int) access {
 
 var mariaStaging = &staging{text: `INSERT IGNORE INTO inbox_messages (consumer, message_id) VALUES (?, ?)`, args: plainKey}
 
-// mariaTx prepares nothing: the driver puts the arguments into the statements, so that each is one round trip.
+// mariaTx uses no prepared statements. The driver interpolates the arguments, so each statement takes one round trip.
 type mariaTx struct{ sqlTx }
 
 func (m mariaTx) effect(ctx context.Context, id string) error {

@@ -4,7 +4,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// memoryCases compare what forwarder and consumer hold in memory in front of a small and of a large backlog.
+// memoryCases compare the memory use of the forwarder and the consumer with a small and a large backlog.
 func memoryCases() []benchmark {
 	return []benchmark{
 		{
@@ -28,7 +28,7 @@ func memoryCases() []benchmark {
 	}
 }
 
-// Each child does the same work, in front of a backlog that stays as large as it was.
+// memoryWork is the number of messages that each child processes. The backlog is refilled after each round.
 const memoryWork = 5000
 
 func forwarderMemory(t *T, name string, backlog int) side {
@@ -59,7 +59,7 @@ func consumerMemory(t *T, name string, backlog int) side {
 		handled := db.count(t, `SELECT count(*) FROM effects`)
 		require.GreaterOrEqual(t, handled, work-workers, "messages handled")
 		db.requireHandled(t, handled, true)
-		eventually(t, pollDepth, func() bool { return q.depth(t) == backlog-handled }) // what was in flight is given back
+		eventually(t, pollDepth, func() bool { return q.depth(t) == backlog-handled }) // in-flight messages are requeued
 		db.empty(t)
 		q.fill(t, newIDs(handled))
 		return figures{name: float64(kilobytes) / 1024}

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// outbox is a database whose outbox is filled and forwarded, by the library and by hand on the same driver.
+// outbox is a database for forwarding benchmarks. The library and the hand-written loop use the same driver.
 type outbox struct {
 	database
 	pool  *pgxpool.Pool
@@ -30,7 +30,7 @@ func newOutbox(t *T) *outbox {
 	return o
 }
 
-// fill stages n rows for a topic, as if a producer had; with keys, in turn.
+// fill replaces the outbox's contents with n rows for topic. If keys is positive, it assigns ordering keys round-robin.
 func (o *outbox) fill(t *T, topic string, n, keys int) {
 	o.empty(t)
 	o.exec(t, `
@@ -40,14 +40,14 @@ func (o *outbox) fill(t *T, topic string, n, keys int) {
 	o.exec(t, `ANALYZE outbox_messages`)
 }
 
-// requireForwarded checks that n rows are kept, all of them published.
+// requireForwarded checks that the outbox has exactly n rows, all of them forwarded.
 func (o *outbox) requireForwarded(t *T, n int) {
 	require.Equal(t, n, o.count(t, `SELECT count(*) FROM outbox_messages WHERE state = 'forwarded'`), "rows kept")
 	o.requireStaged(t, n)
 }
 
-// forward runs the library's forwarder until done says that everything is published, and returns how long it took until
-// all of it was written back as well.
+// forward runs the library's forwarder until done is closed. The returned duration includes recording the
+// results in the outbox.
 func (o *outbox) forward(t *T, publisher message.Publisher, cfg outboxstore.ForwarderConfig, done <-chan struct{}) time.Duration {
 	f, err := outboxstore.NewForwarder(o.store, publisher, cfg)
 	require.NoError(t, err)
@@ -55,7 +55,8 @@ func (o *outbox) forward(t *T, publisher message.Publisher, cfg outboxstore.Forw
 	return ended
 }
 
-// untilDone runs what stops with its context, until done, and returns how long it took until then, and to its end.
+// untilDone calls run and cancels its context when done is closed. It returns the time until done was closed and the
+// time until run returned.
 func untilDone(t *T, run func(context.Context) error, done <-chan struct{}) (published, whole time.Duration) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -74,8 +75,9 @@ func untilDone(t *T, run func(context.Context) error, done <-chan struct{}) (pub
 	return published, time.Since(began)
 }
 
-// The hand-written loop leases, publishes and writes back, as the library does and for the same reason: a transaction that
-// stays open while it publishes would hold back vacuum, and rows that are neither leased nor locked are published twice.
+// Like the library, the hand-written loop leases rows, publishes them and records the result. A
+// transaction that stayed open during publishing would hold back vacuum, and rows that are neither leased
+// nor locked would be published twice.
 const (
 	handClaim = `
 		UPDATE outbox_messages SET state = 'leased', attempt = attempt + 1, lease_owner = 'loop', receipt = $2, lease_until = now() + interval '1 minute'
@@ -89,14 +91,14 @@ const (
 		WHERE seq = ANY ($1) AND receipt = $2 AND state = 'leased'`
 )
 
-// handRow is what the loop publishes.
+// handRow is an outbox row claimed by handLoop.
 type handRow struct {
 	seq             int64
 	topic, id, meta string
 	payload         []byte
 }
 
-// handLoop claims, publishes and writes back until nothing is left.
+// handLoop claims, publishes and completes rows until none are pending.
 func (o *outbox) handLoop(ctx context.Context, receipt string, batch int, writeBack string, publish func(context.Context, []handRow) error) error {
 	for {
 		rows, err := o.pool.Query(ctx, handClaim, batch, receipt)

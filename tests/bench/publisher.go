@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// publisherCases compare publishers by themselves, all with confirms to a durable queue.
+// publisherCases compare publishers in isolation. All publish to a durable queue with confirms.
 func publisherCases() []benchmark {
 	return []benchmark{{
 		name: "P confirmed publishing",

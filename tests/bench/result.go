@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// result is what came of a case, and what -json writes.
+// result is the outcome of a case, as written by -json.
 type result struct {
 	Case    string               `json:"case"`
 	Lines   []lineResult         `json:"lines,omitempty"`
 	Omitted []string             `json:"omitted,omitempty"` // rows whose server CPU time was unavailable
-	Samples map[string][]float64 `json:"samples,omitempty"` // by figure, one a round
+	Samples map[string][]float64 `json:"samples,omitempty"` // one value per round, by figure name
 	Error   string               `json:"error,omitempty"`
 	Against []comparison         `json:"against,omitempty"`
 }
@@ -25,14 +25,14 @@ type lineResult struct {
 	Unit     string    `json:"unit"`
 	Ours     float64   `json:"ours"`               // median
 	Baseline float64   `json:"baseline,omitempty"` // median
-	Value    quartiles `json:"value"`              // of the ratio within rounds; of the figure where there is no baseline
+	Value    quartiles `json:"value"`              // of the per-round ratios, or of the figure if there is no baseline
 	Target   string    `json:"target,omitempty"`
 	Met      *bool     `json:"met,omitempty"`
 
 	target target
 }
 
-// quartiles are what half of the rounds lie between, and their middle.
+// quartiles holds the 25th, 50th and 75th percentiles of the rounds.
 type quartiles struct {
 	Low    float64 `json:"low"`
 	Median float64 `json:"median"`

@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// stock is Watermill's outbox: its forwarder over watermill-sql, in the best setting that was found for it.
+// stock is Watermill's outbox: its forwarder over watermill-sql, in the fastest configuration found.
 type stock struct {
 	database
 	publisher message.Publisher
 	rounds    int
-	topic     string // of the forwarder; a new one each time, because what is forwarded stays in the table
+	topic     string // forwarder topic; new in each round, because forwarded rows stay in the table
 }
 
 const stockBatch = 1000
@@ -30,7 +30,7 @@ func (s *stock) schema() wmsql.DefaultPostgreSQLSchema {
 	return wmsql.DefaultPostgreSQLSchema{SubscribeBatchSize: stockBatch}
 }
 
-// fill stages n messages for a topic by Watermill's own publisher.
+// fill enqueues n messages for topic with Watermill's publisher.
 func (s *stock) fill(t *T, topic string, n int) {
 	if s.topic != "" {
 		s.exec(t, `DROP TABLE "watermill_`+s.topic+`"`)
@@ -51,8 +51,7 @@ func (s *stock) fill(t *T, topic string, n int) {
 	s.exec(t, `ANALYZE "watermill_`+s.topic+`"`)
 }
 
-// forward runs Watermill's forwarder until done, and returns how long that took. That it writes back what it has just
-// published is not waited for.
+// forward runs Watermill's forwarder until done is closed. The returned duration excludes the final offset update.
 func (s *stock) forward(t *T, done <-chan struct{}) time.Duration {
 	inner, err := wmsql.NewSubscriber(s.db, wmsql.SubscriberConfig{
 		SchemaAdapter: s.schema(), OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{}, InitializeSchema: true,

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// writeReport prints the heading, the table and what the table does not hold.
+// writeReport prints the facts of the run, the result table and the notes below it.
 func writeReport(out io.Writer, f facts, results []result, o options) {
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format+"\n", args...) }
 	p("# Benchmark\n")
@@ -77,7 +77,7 @@ func (l lineResult) bound() string {
 	return l.Target
 }
 
-// digits writes a ratio: two digits after the point where it is small.
+// digits formats a ratio with two decimal places, or with one if it is at least 10.
 func digits(v float64) string {
 	if v >= 10 {
 		return strconv.FormatFloat(v, 'f', 1, 64)
@@ -85,7 +85,7 @@ func digits(v float64) string {
 	return strconv.FormatFloat(v, 'f', 2, 64)
 }
 
-// number writes a figure with thousands parted.
+// number formats a figure with thousands separators.
 func number(v float64) string {
 	if v < 100 {
 		return digits(v)
@@ -100,7 +100,7 @@ func number(v float64) string {
 // ratioRow is a row of the table that compares throughputs.
 var ratioRow = regexp.MustCompile(`(?m)^\| (\w+): (.+?) \| ([\d,.]+) msg/s \| ([\d,.]+) msg/s \| \*\*([\d.]+)\*\* \(([\d.]+)–([\d.]+)\)`)
 
-// readTable reads what the chart shows of a table that runs have printed.
+// readTable parses the throughput rows of a result table, for the chart.
 func readTable(path string) ([]result, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -38,7 +38,7 @@ func TestText(t *testing.T) {
 	}
 }
 
-// A UUID is one whatever its digits are.
+// A UUID is masked as a whole, regardless of its digits.
 func TestTextWithoutUUIDs(t *testing.T) {
 	random := rand.New(rand.NewPCG(22, 0))
 	for range 1000 {
@@ -48,7 +48,7 @@ func TestTextWithoutUUIDs(t *testing.T) {
 	}
 }
 
-// What tells long errors apart may stand anywhere in them, and numbers do not, however many digits they have.
+// Long errors that differ anywhere in their words have different fingerprints. Numbers of any length are ignored.
 func TestTextOfLongErrors(t *testing.T) {
 	long := strings.Repeat("a column of it, ", 20)
 	text := fingerprint.Text("order 7: " + long + "no rate")
@@ -63,7 +63,7 @@ func TestTextOfLongErrors(t *testing.T) {
 	require.Equal(t, fingerprint.Text(stored("order 7: "+long)), fingerprint.Text(stored("order 1,000.50: "+long)))
 }
 
-// What a database is asked for stands in every error of the kind, and the text can be shown as it is.
+// The literal used in database searches occurs in every error with that fingerprint. The fingerprint is printable.
 func TestLiteral(t *testing.T) {
 	require.Equal(t, ": rate is missing", fingerprint.Literal("order #: rate is missing"))
 	require.Equal(t, "* no rate", fingerprint.Literal("# err:  * no rate"))

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // lookTimeout is the timeout of a query that follows a quick one.
 const lookTimeout = time.Minute
 
-// collected gives what a collection shows, by name.
+// collected collects the metrics and returns them by name.
 func collected(t *testing.T, reader *sdk.ManualReader) map[string]metricdata.Aggregation {
 	var all metricdata.ResourceMetrics
 	require.NoError(t, reader.Collect(t.Context(), &all))
@@ -38,7 +38,7 @@ func newReader() (*sdk.ManualReader, *sdk.MeterProvider) {
 	return reader, sdk.NewMeterProvider(sdk.WithReader(reader))
 }
 
-// depth of the outbox as a collection shows it; -1: nothing is shown.
+// depth returns the value of the outbox depth gauge, or -1 if it has no value.
 func depth(t *testing.T, reader *sdk.ManualReader) int64 {
 	gauge, ok := collected(t, reader)["watermill_inbox.outbox.depth"].(metricdata.Gauge[int64])
 	if !ok || len(gauge.DataPoints) == 0 {
@@ -47,8 +47,7 @@ func depth(t *testing.T, reader *sdk.ManualReader) int64 {
 	return gauge.DataPoints[0].Value
 }
 
-// A collection costs the database at most one look every few seconds, and never waits for one that is
-// away.
+// Metric collections query the database at most once every few seconds, and stop waiting for it while it is unavailable.
 func TestObserveSparesTheDatabaseAndTheCollection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader, provider := newReader()
@@ -70,7 +69,7 @@ func TestObserveSparesTheDatabaseAndTheCollection(t *testing.T) {
 		pending.Store(8)
 		require.EqualValues(t, 7, depth(t, reader))
 		require.EqualValues(t, 1, looks.Load())
-		time.Sleep(2 * lookEvery) // of the test's own clock
+		time.Sleep(2 * lookEvery) // advances the fake clock
 		require.EqualValues(t, 8, depth(t, reader))
 
 		away.Store(true)
@@ -97,12 +96,12 @@ func TestObserveSparesTheDatabaseAndTheCollection(t *testing.T) {
 		hangs.Store(true)
 		time.Sleep(lookShare * lookTimeout)
 		depth(t, reader)
-		stop() // ends the look that is under way
+		stop() // cancels the running query
 		require.EqualValues(t, -1, depth(t, reader))
 	})
 }
 
-// The first event of a consumer is a step from 0, so that a rate shows it.
+// Counters start at 0, so that a rate includes a consumer's first event.
 func TestCountersBeginAtZero(t *testing.T) {
 	reader, provider := newReader()
 	metrics := NewInbox(provider)

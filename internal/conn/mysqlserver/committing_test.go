@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A5: the server would commit the inbox row at these, and a handler that fails afterwards would never run again.
+// A5: a statement that commits is rejected. It would commit the inbox row, so a handler that then fails would not be retried.
 func TestA5_StatementsThatCommit(t *testing.T) {
 	for _, statement := range []string{
 		"TRUNCATE TABLE report", "truncate report", "--\n-- Empties the report\n--\nTRUNCATE TABLE report", "  \n/* daily */ -- by hand\n# old\nCREATE TABLE IF NOT EXISTS t (n INT)", "CREATE OR REPLACE TABLE t (n INT)",

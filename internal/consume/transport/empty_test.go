@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// A11: a closing AMQP channel yields some empty messages at a time. One that comes again and again has been sent.
+// A11: a closing AMQP channel yields a short burst of empty messages. An empty message that keeps arriving
+// was really published.
 func TestA11_EmptyMessageThatComesAgainAndAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for subscriber, few := range map[string]int{"amqp.Subscriber": 100, "own.Subscriber": 10} {

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// B6: what a subscriber's configuration leaves to the broker stays with the broker.
+// B6: a subscriber whose configuration leaves failed messages to the broker is detected.
 func TestB6_BrokerThatTakesFailedMessagesAway(t *testing.T) {
 	limit := func(n any) amqp.Table { return amqp.Table{"x-delivery-limit": n, "x-dead-letter-exchange": ""} }
 	for _, test := range []struct {

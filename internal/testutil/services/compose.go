@@ -17,7 +17,7 @@ import (
 //go:embed compose.yaml
 var composeFile []byte
 
-// composeAnswers says why containers cannot be used, or nil. A client without an engine is common.
+// composeAnswers returns an error if Docker Compose is unusable. A Docker client without an engine is common.
 func composeAnswers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -64,7 +64,7 @@ func composeServer(ctx context.Context, dir string, k kind, behind string) (*Ser
 	return server, nil
 }
 
-// composeNode is one service of the file as a project of its own, so that each is stopped and deleted apart.
+// composeNode prepares one service as a separate Compose project, so that it can be stopped and deleted independently.
 func composeNode(dir, file, path string, k kind, behind string) (*node, error) {
 	ports, err := freePorts(1)
 	if err != nil {
@@ -85,8 +85,7 @@ func composeNode(dir, file, path string, k kind, behind string) (*node, error) {
 		return command{
 			path: path, directory: dir,
 			arguments: append([]string{"compose", "--project-name", project, "--file", file}, arguments...),
-			// In the foreground, compose stops its container when it is asked to end: also by the kernel, when this
-			// process was killed.
+			// In the foreground, Compose stops its container on SIGTERM. The kernel sends that signal if this process is killed.
 			stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGTERM, deathSignal: syscall.SIGTERM,
 			variables: append(os.Environ(), fmt.Sprintf("%s_PORT=%d", strings.ToUpper(k.name), ports[0]), "CONFIG="+config),
 		}

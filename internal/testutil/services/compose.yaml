@@ -1,4 +1,4 @@
-# The servers of the tests as containers. The ports are chosen by the program that starts them.
+# Containers for the test servers. The program that starts them chooses the ports.
 services:
   postgres:
     image: postgres:15
@@ -9,13 +9,13 @@ services:
       - "127.0.0.1:${POSTGRES_PORT:-0}:5432"
   rabbitmq:
     image: rabbitmq:${RABBITMQ_VERSION:-3.13}
-    hostname: rabbitmq # part of the node's name: its data is found again after a restart
+    hostname: rabbitmq # fixes the node name, so that the node finds its data after a restart
     ports:
       - "127.0.0.1:${RABBITMQ_PORT:-0}:5672"
   pgbouncer:
     image: edoburu/pgbouncer:v1.23.1-p3
     entrypoint: ["pgbouncer", "/config"]
-    network_mode: host # it stands before whatever Postgres the tests use
+    network_mode: host # must reach the tests' Postgres, which may run outside Docker
     volumes:
       - "${CONFIG:-/dev/null}:/config:ro"
   redis:
@@ -26,7 +26,7 @@ services:
   mariadb:
     image: ${MYSQL_IMAGE:-mariadb:10.11}
     command: ["--max-connections=500"]
-    environment: # each image reads its own
+    environment: # the MariaDB and MySQL images read different variables
       MARIADB_ALLOW_EMPTY_ROOT_PASSWORD: "1" # reachable from this machine only
       MYSQL_ALLOW_EMPTY_PASSWORD: "1"
     ports:

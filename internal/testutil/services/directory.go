@@ -10,7 +10,7 @@ import (
 
 const directoryPattern = "watermill-inbox-services-"
 
-// directory holds the data of the servers of one Start. Its lock is held until this process ends, however it ends.
+// directory holds the server data of one Start call. The kernel releases its lock even if this process is killed.
 type directory struct {
 	path string
 	lock *os.File
@@ -22,7 +22,7 @@ func newDirectory() (*directory, error) {
 	if err != nil {
 		return nil, fmt.Errorf("services: create the data directory: %w; set TMPDIR to a writable directory", err)
 	}
-	// The servers run as other users: they may pass through, and each has a directory of its own below.
+	// The servers run as other users, who must be able to reach their subdirectories.
 	if err := os.Chmod(hidden, 0o711); err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func newDirectory() (*directory, error) {
 		return nil, err
 	}
 	tryLock(lock)
-	// Only now does it get the name that removeAbandoned looks for, so that nobody finds it without its lock.
+	// Rename the directory only after locking it, so that removeAbandoned cannot find it unlocked.
 	_, unique, _ := strings.Cut(filepath.Base(hidden), "inbox-")
 	path := filepath.Join(os.TempDir(), directoryPattern+unique)
 	return &directory{path: path, lock: lock}, os.Rename(hidden, path)
@@ -41,8 +41,8 @@ func (d *directory) remove() error {
 	return errors.Join(os.RemoveAll(d.path), d.lock.Close())
 }
 
-// removeAbandoned deletes what killed runs left behind: a free lock says that the owner is dead, and then the kernel
-// has ended its servers.
+// removeAbandoned deletes the directories of killed runs. A free lock means that the owner has exited, so the kernel
+// has stopped its servers.
 func removeAbandoned() {
 	paths, _ := filepath.Glob(filepath.Join(os.TempDir(), directoryPattern+"*"))
 	for _, path := range paths {

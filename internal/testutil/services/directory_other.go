@@ -4,5 +4,5 @@ package services
 
 import "os"
 
-// tryLock never succeeds here, so that nothing is ever taken for abandoned.
+// tryLock always fails on this platform, so no directory is considered abandoned.
 func tryLock(*os.File) bool { return false }

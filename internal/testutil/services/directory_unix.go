@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// tryLock takes the lock of a file, which the kernel frees when this process ends, unless someone has it.
+// tryLock tries to lock file and reports whether it succeeded. The kernel releases the lock when this process exits.
 func tryLock(file *os.File) bool {
 	return syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil
 }

@@ -13,7 +13,7 @@ import (
 
 const policyFile = "/usr/sbin/policy-rc.d"
 
-// Install brings Debian packages with apt-get, and starts none of their services.
+// Install installs Debian packages with apt-get, without starting their services.
 func Install(ctx context.Context, log io.Writer, packages ...string) error {
 	if err := canInstall(); err != nil {
 		return fmt.Errorf("%w; on Debian or Ubuntu, run `%s`", err, installCommand(packages))
@@ -25,7 +25,7 @@ func Install(ctx context.Context, log io.Writer, packages ...string) error {
 	defer withdraw()
 	arguments := append([]string{"install", "-y", "--no-install-recommends"}, packages...)
 	_, _ = fmt.Fprintf(log, "services: will run apt-get %s (takes about a minute)\n", strings.Join(arguments, " "))
-	// A list that cannot be refreshed may still name the packages, so the second step is the one that counts.
+	// A failed update is not fatal, because the old package lists may suffice.
 	updated := aptGet(ctx, "update")
 	if err := aptGet(ctx, arguments...); err != nil {
 		return errors.Join(updated, err)
@@ -53,7 +53,7 @@ func installCommand(packages []string) string {
 }
 
 func aptGet(ctx context.Context, arguments ...string) error {
-	// Another apt-get may be at work: waiting for it is better than failing.
+	// Wait for the lock if another apt-get is running.
 	cmd := exec.CommandContext(ctx, "apt-get", append([]string{"-q", "-o", "DPkg::Lock::Timeout=300"}, arguments...)...)
 	cmd.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
 	var printed bytes.Buffer
@@ -64,9 +64,9 @@ func aptGet(ctx context.Context, arguments ...string) error {
 	return nil
 }
 
-// forbidStarting keeps the packages from starting their own service on the usual port: only the binaries are wanted.
-// Debian asks this file before it starts a service. It answers only while this process lives, so that a run that is
-// killed in between forbids nothing for good. A policy that is there already is left as it is.
+// forbidStarting prevents packages from starting their services on the default ports, because only the binaries are
+// needed. It writes the policy script that Debian runs before starting a service. The script denies starts only while
+// this process is alive, so a killed run has no lasting effect. An existing policy is left unchanged.
 func forbidStarting() (withdraw func(), err error) {
 	script := fmt.Sprintf("#!/bin/sh\n# Written by watermill-inbox's tests; may be deleted.\n[ -d /proc/%d ] && exit 101\nexit 0\n", os.Getpid())
 	file, err := os.OpenFile(policyFile, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o755)

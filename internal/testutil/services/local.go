@@ -36,7 +36,7 @@ func missingError(missing []kind) error {
 		strings.Join(names(missing), ", "), installCommand(packagesOf(missing)), strings.Join(bins, " and "), strings.Join(urls, " and "))
 }
 
-// writeControl leaves an executable script for the tests and for people.
+// writeControl writes an executable control script and returns its path.
 func writeControl(dir, name, script string) (string, error) {
 	path := filepath.Join(dir, name)
 	return path, os.WriteFile(path, []byte(script), 0o755)

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// MySQLVariable names a MySQL or MariaDB that is to be used in place of the MariaDB started here: the connection string of a
-// superuser, in the form of github.com/go-sql-driver/mysql.
+// MySQLVariable is the environment variable that selects an external MySQL or MariaDB. It holds a superuser's
+// connection string in the format of github.com/go-sql-driver/mysql.
 const MySQLVariable = "WATERMILL_INBOX_MYSQL_DSN"
 
 var mariadb = kind{
@@ -48,7 +48,7 @@ func mysqlURL(port int) string { return fmt.Sprintf("root@tcp(127.0.0.1:%d)/", p
 
 var mysqlAddress = regexp.MustCompile(`@(tcp|unix)\(([^)]+)\)/`)
 
-// pingMySQL reads the greeting, which a server sends when it is ready for a login, so that the library requires no driver for it.
+// pingMySQL reads the greeting that a server sends when it accepts logins. This avoids a dependency on a MySQL driver.
 func pingMySQL(ctx context.Context, dsn string) error {
 	_, err := mysqlVersion(ctx, dsn)
 	return err
@@ -81,8 +81,8 @@ func mysqlVersion(ctx context.Context, dsn string) (string, error) {
 	return strings.TrimPrefix(version, "5.5.5-"), err
 }
 
-// localMariaDB keeps the server's defaults but for the connections, of which the tests open many at a time. That each commit is
-// written to the disk is one of them.
+// localMariaDB raises the connection limit, because the tests open many connections. It keeps the other defaults,
+// including the flush to disk at each commit.
 func localMariaDB(dir, bin, _ string) (*node, error) {
 	port, err := FreePort()
 	if err != nil {
@@ -101,7 +101,7 @@ func mysqlNode(dir, bin string, port int, options ...string) (*node, error) {
 		return nil, err
 	}
 	data := "--datadir=" + filepath.Join(dir, "data")
-	// A server that starts deletes the temporary tables of all others that have the same TMPDIR, of which those may crash.
+	// Use a separate TMPDIR. At startup, a server deletes all temporary tables in it, which can crash other servers.
 	base := command{directory: dir, account: user, variables: []string{"PATH=" + systemPath, "HOME=" + dir, "TMPDIR=" + dir, "LC_ALL=C.UTF-8"}}
 
 	install := base

@@ -13,14 +13,15 @@ import (
 	"syscall"
 )
 
-// PgBouncerVariable names a PgBouncer in transaction mode that is to be used in place of one started here. It must
-// stand before the Postgres of PostgresVariable and lead to each of its databases.
+// PgBouncerVariable is the environment variable that selects an external PgBouncer in transaction mode. It must proxy
+// every database of the server in PostgresVariable.
 const PgBouncerVariable = "WATERMILL_INBOX_PGBOUNCER_DSN"
 
-// StatementMode is a database of the PgBouncer started here that is in statement mode, for tests of its detection.
+// StatementMode is the database that the test PgBouncer serves in statement mode, to test the detection of that mode.
 const StatementMode = "statement_mode"
 
-// SessionMode is one in session mode, where a client has its server for itself, with what the one before has left there.
+// SessionMode is the database that the test PgBouncer serves in session mode. Each client has a dedicated server
+// connection, and inherits the session state of the previous client.
 const SessionMode = "session_mode"
 
 var pgbouncer = kind{
@@ -35,7 +36,7 @@ var pgbouncer = kind{
 	local:    localPgBouncer,
 }
 
-// pingThrough asks Postgres itself: a pooler that answers alone is of no use.
+// pingThrough runs a query, to verify that the pooler can reach Postgres.
 func pingThrough(ctx context.Context, url string) error {
 	db, err := sql.Open("postgres", url)
 	if err != nil {
@@ -45,8 +46,8 @@ func pingThrough(ctx context.Context, url string) error {
 	return errors.Join(err, db.Close())
 }
 
-// pgbouncerConfig leads to every database of the Postgres at that URL. Each transaction may get another connection,
-// and there are few of them, so that one which is kept for too long would be missed.
+// pgbouncerConfig returns a configuration that proxies every database of the given server in transaction mode. The
+// pool is small, so that the tests notice a connection that is held too long.
 func pgbouncerConfig(port int, postgres string) (string, error) {
 	server, err := url.Parse(postgres)
 	if err != nil || server.Host == "" {

@@ -7,18 +7,18 @@ import (
 	"sync"
 )
 
-// Ports are taken below the range from which Linux numbers outgoing connections (32768 and up): a server that is
-// stopped and started again would else find a client on its port.
+// Ports are chosen below Linux's ephemeral range (32768 and up), so that an outgoing connection cannot take the port
+// of a server that is restarting.
 const lowestPort, highestPort = 20000, 32000
 
-// handed are the ports given out by this process, with what keeps others off them: nobody may listen there yet, or
-// for a while, as long as a server is stopped.
+// handed holds the ports that this process has allocated, with their reservations. A reservation protects a port while
+// its server is starting or stopped.
 var handed = struct {
 	sync.Mutex
 	ports map[int]net.Listener
 }{ports: map[int]net.Listener{}}
 
-// FreePort finds a port of the loopback interface that nobody listens on, and that is this process's from now on.
+// FreePort finds an unused loopback port and reserves it for this process.
 func FreePort() (int, error) {
 	ports, err := freePorts(1)
 	if err != nil {

@@ -4,5 +4,5 @@ package services
 
 import "net"
 
-// reserve has nothing to do it with: ports are taken at random, so that two processes hardly ever meet.
+// reserve does nothing on this platform. Ports are chosen at random, so collisions are rare.
 func reserve(int) (held net.Listener, free bool) { return nil, true }

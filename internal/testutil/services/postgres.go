@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"syscall"
 
-	_ "github.com/lib/pq" // the driver by which ping asks whether the server answers
+	_ "github.com/lib/pq" // driver for pingPostgres
 )
 
-// PostgresVariable names a Postgres that is to be used in place of one started here: a superuser's connection string.
+// PostgresVariable is the environment variable that selects an external Postgres. It holds a superuser's connection string.
 const PostgresVariable = "WATERMILL_INBOX_POSTGRES_DSN"
 
 var postgres = kind{
@@ -39,8 +39,8 @@ func pingPostgres(ctx context.Context, url string) error {
 	return errors.Join(db.PingContext(ctx), db.Close())
 }
 
-// postgresSettings are what differs from the defaults, of which fsync is one: the tests are about what survives. 500
-// connections are room for several test packages, each with tests that open dozens at a time.
+// postgresSettings returns the settings that differ from the defaults. fsync stays on, because the tests check
+// durability. The connection limit allows several test packages to open dozens of connections per test.
 func postgresSettings(port int) []string {
 	return []string{
 		"-c", "listen_addresses=127.0.0.1",

@@ -13,18 +13,18 @@ import (
 	"time"
 )
 
-// command is a program with everything it runs under. A local server inherits nothing: a PGPORT or ERL_FLAGS of the
-// caller's shell would change it.
+// command is a program with its arguments and environment. A local server inherits no variables, because the caller's
+// PGPORT or ERL_FLAGS would change its behavior.
 type command struct {
 	path      string
 	arguments []string
 	directory string
 	variables []string // the whole environment
-	account   *account // nil: the caller's own
+	account   *account // nil means the current user
 
-	stopSignal  syscall.Signal // asks for a clean end
-	crashSignal syscall.Signal // ends it as a crash does
-	deathSignal syscall.Signal // sent by the kernel when this process dies without having stopped it
+	stopSignal  syscall.Signal // requests a clean shutdown
+	crashSignal syscall.Signal // simulates a crash
+	deathSignal syscall.Signal // sent by the kernel if the parent process dies
 }
 
 func (c command) prepare(log *os.File) *exec.Cmd {
@@ -35,7 +35,7 @@ func (c command) prepare(log *os.File) *exec.Cmd {
 	return cmd
 }
 
-// finish runs the command to its end.
+// finish runs the command and waits for it to exit.
 func (c command) finish(ctx context.Context, log string) error {
 	p, err := c.launch(log)
 	if err != nil {
@@ -56,8 +56,8 @@ func (c command) finish(ctx context.Context, log string) error {
 type process struct {
 	command command
 	cmd     *exec.Cmd
-	done    chan struct{} // closed once it has ended
-	err     error         // how it ended, valid after done
+	done    chan struct{} // closed when the process exits
+	err     error         // result of Wait; valid after done is closed
 }
 
 func (c command) launch(log string) (*process, error) {
@@ -68,8 +68,8 @@ func (c command) launch(log string) (*process, error) {
 	p := &process{command: c, cmd: c.prepare(file), done: make(chan struct{})}
 	started := make(chan error, 1)
 	go func() {
-		// The kernel sends the death signal when the thread that forked ends, not the process: this thread is kept
-		// from ending, and from being lent to other goroutines, for as long as the child lives.
+		// The kernel sends the death signal when the forking thread exits, even if the process continues. Lock the thread to
+		// keep it alive for the child's lifetime.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := p.cmd.Start()
@@ -102,7 +102,7 @@ func (p *process) cpu() time.Duration {
 	return p.cmd.ProcessState.UserTime() + p.cmd.ProcessState.SystemTime()
 }
 
-// stop asks for a clean end and insists when there is none in time.
+// stop requests a clean shutdown, and kills the process after a timeout.
 func (p *process) stop() error {
 	if !p.ended() {
 		_ = p.cmd.Process.Signal(p.command.stopSignal)
@@ -111,13 +111,13 @@ func (p *process) stop() error {
 	return p.gone()
 }
 
-// crash ends the process and what it started at once.
+// crash sends the crash signal to the process group and waits for it to exit.
 func (p *process) crash() error {
 	signalGroup(p.cmd.Process, p.command.crashSignal)
 	return p.gone()
 }
 
-// gone returns when the process and every other process of its group have ended.
+// gone waits for the whole process group to exit, and kills it after a timeout.
 func (p *process) gone() error {
 	insist := time.NewTimer(patience)
 	defer insist.Stop()
@@ -147,10 +147,10 @@ func tail(text string, lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// quote makes one word of a POSIX shell out of any text.
+// quote quotes word for a POSIX shell.
 func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
-// script is the command as a shell script that takes further arguments.
+// script returns a shell script that runs the command with the script's arguments appended.
 func (c command) script() string {
 	words := append([]string{"env", "-i"}, c.variables...)
 	if c.account != nil {

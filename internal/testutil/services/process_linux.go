@@ -37,8 +37,8 @@ func groupAlive(leader *os.Process) bool {
 // account is an unprivileged user: servers refuse to run as root.
 type account struct{ uid, gid uint32 }
 
-// serverAccount is the user that a package made for its server, or "nobody" if there is no such user.
-// It is nil, the caller's own, for anyone but root.
+// serverAccount returns the user that a package created for its server, or "nobody" if there is no such user.
+// If the caller is not root, it returns nil, which means the current user.
 func serverAccount(name string) (*account, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
@@ -61,7 +61,7 @@ func serverAccount(name string) (*account, error) {
 	return &account{uid: uint32(uid), gid: uint32(gid)}, nil
 }
 
-// become is the command line that turns root into the account.
+// become returns the command prefix that switches from root to the account.
 func (a *account) become() []string {
 	return []string{"setpriv", fmt.Sprintf("--reuid=%d", a.uid), fmt.Sprintf("--regid=%d", a.gid), "--clear-groups"}
 }

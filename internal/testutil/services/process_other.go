@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// Local servers need Linux: the kernel ends them there when this process is killed. Elsewhere the environment and
-// containers serve, and this file keeps the tests compiling.
+// Local servers require Linux, whose kernel stops them if this process is killed. Other platforms use external servers
+// or containers, and need these stubs to compile.
 
 func (c command) attributes() *syscall.SysProcAttr { return nil }
 

@@ -14,7 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// AMQPVariable names a RabbitMQ that is to be used in place of one started here: an AMQP URL.
+// AMQPVariable is the environment variable that selects an external RabbitMQ. It holds an AMQP URL.
 const AMQPVariable = "WATERMILL_INBOX_AMQP_URL"
 
 var rabbitmq = kind{
@@ -30,7 +30,7 @@ var rabbitmq = kind{
 	containerControl: []string{"rabbitmq", "rabbitmqctl"},
 }
 
-// The scripts in /usr/sbin insist on the distribution's own paths, these take all of them from the environment.
+// These scripts read all paths from the environment. The wrappers in /usr/sbin hard-code the distribution's paths.
 const rabbitScripts = "/usr/lib/rabbitmq/bin"
 
 // erlangArguments keep Erlang on the loopback interface and turn off scheduler busy-waiting.
@@ -118,7 +118,7 @@ func (r rabbitNode) prepare(dir, bin string) (*node, error) {
 		"RABBITMQ_SCHEMA_DIR=" + filepath.Join(dir, "schema"),
 		"RABBITMQ_GENERATED_CONFIG_DIR=" + filepath.Join(dir, "config"),
 		"RABBITMQ_LOG_BASE=" + dir,
-		"RABBITMQ_LOGS=-", // to the file that takes what it prints
+		"RABBITMQ_LOGS=-", // log to stdout, which goes to server.log
 		"RABBITMQ_PID_FILE=" + filepath.Join(dir, "pid"),
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangArguments,
 		"RABBITMQ_CTL_ERL_ARGS=" + erlangArguments,
@@ -132,7 +132,7 @@ func (r rabbitNode) prepare(dir, bin string) (*node, error) {
 		base.variables = append(base.variables, "RABBITMQ_PLUGINS_DIR="+core)
 	}
 
-	// Started by a node, the name server epmd would detach and outlive it. Started here, it has an owner.
+	// Start the name server epmd explicitly. If the node started it, it would detach and outlive the node.
 	names := base
 	names.path = filepath.Join(erlang, "epmd")
 	names.stopSignal, names.crashSignal, names.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGKILL

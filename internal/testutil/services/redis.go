@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// RedisVariable names a Redis that is to be used in place of one started here: a URL of the form redis://user:password@host:port.
+// RedisVariable is the environment variable that selects an external Redis. It holds a URL of the form
+// redis://user:password@host:port.
 const RedisVariable = "WATERMILL_INBOX_REDIS_URL"
 
 var redis = kind{
@@ -29,7 +30,7 @@ var redis = kind{
 
 func redisURL(port int) string { return fmt.Sprintf("redis://127.0.0.1:%d", port) }
 
-// pingRedis speaks the few words itself, so that the library requires no client for them.
+// pingRedis uses the wire protocol directly, to avoid a dependency on a Redis client.
 func pingRedis(ctx context.Context, address string) error {
 	server, err := url.Parse(address)
 	if err != nil || server.Scheme != "redis" || server.Host == "" {
@@ -75,8 +76,8 @@ func pingRedis(ctx context.Context, address string) error {
 	return nil
 }
 
-// localRedis writes each command to a file before it is forgotten, as a Redis must that keeps messages: its default keeps them in
-// memory for up to an hour.
+// localRedis enables the append-only file, which a Redis that stores messages needs. By default, writes can exist only
+// in memory for up to an hour.
 func localRedis(dir, bin, _ string) (*node, error) {
 	user, err := serverAccount("redis")
 	if err != nil {

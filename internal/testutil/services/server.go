@@ -10,30 +10,30 @@ import (
 	"time"
 )
 
-// ErrNotOurs is returned when a server that was named in the environment is asked to stop or start.
+// ErrNotOurs is returned by an attempt to stop or start an external server, which is one named in the environment.
 var ErrNotOurs = errors.New("services: this server was named in the environment and is not ours to stop or start")
 
-// kind is one sort of server: where its address is looked for, how it is run, how one knows that it answers.
+// kind describes how to find, run and ping one type of server.
 type kind struct {
 	name     string // also the service's name in compose.yaml
 	variable string // environment variable that carries its URL
 	control  string // environment variable that carries the path of its control script
-	debian   string // package that brings it
+	debian   string // name of its Debian package
 	url      func(port int) string
-	// ping makes one round trip as a client does.
+	// ping makes one client round trip.
 	ping func(ctx context.Context, url string) error
 	// version returns the version that the server reports. It is optional.
 	version func(ctx context.Context, url string) (string, error)
-	// behind names the server that this one stands before, and whose URL config and local are given. Default: none.
+	// behind names the server that this one proxies, if any. Its URL is passed to config and local.
 	behind string
-	// config, unless nil, is a file that the container finds as /config.
+	// config returns the contents of the container's /config file. It is optional.
 	config   func(port int, behind string) (string, error)
 	binaries binaries
 	// download, unless nil, replaces the Debian package. It returns the directory of the binaries.
 	download func(ctx context.Context, log io.Writer) (string, error)
 	// local prepares a node that runs the binaries in bin and keeps its data below dir.
 	local func(dir, bin, behind string) (*node, error)
-	// containerControl is what follows "docker compose exec" to reach the same tool as the local control script.
+	// containerControl holds the "docker compose exec" arguments that run the server's control tool.
 	containerControl []string
 
 	// A plan sets the following fields for one Start.
@@ -41,21 +41,21 @@ type kind struct {
 	bin      string // directory of the local binaries
 }
 
-// node is how one server is run: data, so that containers and local binaries share everything else.
+// node lists the commands that run one server, so that containers and local binaries can share all other code.
 type node struct {
 	url      string
 	control  string    // path of the control script
-	log      string    // path of the file that takes what the commands print
-	setup    []command // run to their end, once, before the first start
-	run      []command // run side by side, started in this order and stopped in the opposite one
-	kill     *command  // run to its end in place of the commands' crash signals
-	teardown []command // run to their end, once, after the last stop
+	log      string    // path of the commands' output file
+	setup    []command // run to completion once, before the first start
+	run      []command // run concurrently; started in order and stopped in reverse
+	kill     *command  // optional; run by Kill before it sends the crash signals
+	teardown []command // run to completion once, after the last stop
 
 	listeners map[string]string // addresses of a Kafka node, by protocol
 	noRestart bool              // a database node that would not rejoin its cluster
 }
 
-// prepare runs the setup if nobody has yet.
+// prepare runs the setup commands if they have not run yet.
 func (n *node) prepare(ctx context.Context) error {
 	for _, c := range n.setup {
 		if err := c.finish(ctx, n.log); err != nil {
@@ -66,23 +66,24 @@ func (n *node) prepare(ctx context.Context) error {
 	return nil
 }
 
-// Server is one server that answered when Start returned. Its methods are not for concurrent use.
+// Server is a server that was ready when Start returned. It is not safe for concurrent use.
 type Server struct {
-	// URL is its address with the rights of a superuser.
+	// URL is the server's address, with superuser credentials.
 	URL string
-	// Control is a script that runs the server's own tool (pg_ctl, rabbitmqctl) against it. Empty when it is not ours.
+	// Control is the path of a script that runs the server's control tool (pg_ctl, rabbitmqctl). It is empty
+	// for an external server.
 	Control string
 
 	kind    kind
-	node    *node // nil: not ours
+	node    *node // nil for an external server
 	running []*process
 	cpu     time.Duration // of the processes that have ended
 }
 
-// Name is the name by which Options.Only and Running.Server know it.
+// Name returns the server's name, as used by Options.Only and Running.Server.
 func (s *Server) Name() string { return s.kind.name }
 
-// Start starts a stopped server again, with the address and the data it had, and returns when it answers.
+// Start restarts a stopped server with the same address and data, and waits until it is ready.
 func (s *Server) Start(ctx context.Context) error {
 	if s.node == nil {
 		return ErrNotOurs
@@ -106,10 +107,10 @@ func (s *Server) Start(ctx context.Context) error {
 	return nil
 }
 
-// Stop shuts the server down cleanly: clients are disconnected, what was committed stays.
+// Stop shuts the server down cleanly. It disconnects clients and preserves committed data.
 func (s *Server) Stop() error { return s.end((*process).stop) }
 
-// Kill ends the server as a crash does: nothing is flushed, and the next Start has to recover.
+// Kill simulates a crash. Nothing is flushed, so the server must recover at the next Start.
 func (s *Server) Kill() error {
 	if s.node != nil && s.node.kill != nil {
 		if err := s.node.kill.finish(context.Background(), s.node.log); err != nil {
@@ -151,7 +152,7 @@ func (s *Server) end(how func(*process) error) error {
 	return errors.Join(failures...)
 }
 
-// Ctl runs the control script with these arguments and returns what it printed.
+// Ctl runs the control script with the given arguments and returns its output.
 func (s *Server) Ctl(ctx context.Context, arguments ...string) (string, error) {
 	if s.Control == "" {
 		return "", ErrNotOurs
@@ -165,7 +166,7 @@ func (s *Server) Ctl(ctx context.Context, arguments ...string) (string, error) {
 	return string(out), nil
 }
 
-// first brings the server up for the first time. A server of somebody else only has to answer.
+// first sets up and starts the server. For an external server, it only waits for a response.
 func (s *Server) first(ctx context.Context, log io.Writer) error {
 	began := time.Now()
 	if s.node == nil {
@@ -184,7 +185,7 @@ func (s *Server) first(ctx context.Context, log io.Writer) error {
 	return nil
 }
 
-// last stops the server for good.
+// last stops the server permanently and runs its teardown commands.
 func (s *Server) last() error {
 	if s.node == nil {
 		return nil
@@ -201,7 +202,7 @@ func (s *Server) last() error {
 	return errors.Join(failures...)
 }
 
-// answers asks until the server answers, one of its processes ends, or the time is up.
+// answers pings the server until it responds, one of its processes exits, or the timeout expires.
 func (s *Server) answers(ctx context.Context, within time.Duration) error {
 	return s.poll(ctx, within, s.kind.ping)
 }
@@ -229,7 +230,7 @@ func (s *Server) poll(ctx context.Context, within time.Duration, ready func(ctx 
 	}
 }
 
-// failed adds to an error the last lines that the server printed: they name the cause, the error seldom does.
+// failed kills the server and adds the end of its log to err, because err alone rarely shows the cause.
 func (s *Server) failed(err error) error {
 	_ = s.end((*process).crash) // a server that is still booting may ignore its stop signal
 	if errors.Is(err, os.ErrPermission) && os.Geteuid() == 0 {

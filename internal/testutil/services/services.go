@@ -1,9 +1,9 @@
-// Package services starts the real servers that the tests and the demonstration need, on a machine that may have
-// nothing. In order of preference, it uses a running server named in the environment, binaries selected with
+// Package services starts the real servers that the tests and the demo need, even if they are not installed.
+// In order of preference, it uses a running server named in the environment, binaries selected with
 // WATERMILL_INBOX_{POSTGRES,RABBITMQ,PGBOUNCER,REDIS,MYSQL,MOTO,KAFKA}_BIN, a container, or installed binaries, which it may install
 // first. Binaries run in a private directory on private ports. It stops exactly what it started.
 //
-// A new server is one file with one kind in it, one line in kinds, and one service in compose.yaml.
+// To add a server, define its kind in a new file, and add it to kinds and compose.yaml.
 package services
 
 import (
@@ -18,18 +18,18 @@ import (
 	"time"
 )
 
-// ExternalVariable lists, for the command that is run, the servers that were found in the environment. Nobody here
-// can stop those, so tests that must stop a server may be skipped.
+// ExternalVariable is the environment variable that tells the tests which servers are external. Those servers cannot
+// be stopped, so tests that must stop a server may be skipped.
 const ExternalVariable = "WATERMILL_INBOX_EXTERNAL_SERVERS"
 
 // kinds are the default servers, in the order in which they are started and named.
 var kinds = []kind{postgres, rabbitmq, pgbouncer, redis, mariadb}
 
-// Options says which servers to start and how far Start may go.
+// Options configures Start.
 type Options struct {
 	// Only names the servers to start. Default: all except moto and kafka.
 	Only []string
-	// Private ignores servers named in the environment, for a caller that will stop or break what it gets.
+	// Private ignores servers named in the environment. Set it if the caller stops or breaks its servers.
 	Private bool
 	// Shared names a server to which Private does not apply.
 	Shared string
@@ -41,7 +41,7 @@ type Options struct {
 	LogCPU bool
 }
 
-// Running is a set of servers that answered.
+// Running is a set of servers that are ready for use.
 type Running struct {
 	servers []*Server
 	dir     *directory
@@ -49,8 +49,8 @@ type Running struct {
 	logCPU  bool
 }
 
-// Start returns when every server answers a client, or with one error and nothing left running. Unless the servers are
-// private, it takes a broker that is not meant for tests out of this process's environment.
+// Start starts the servers and waits until all are ready. On failure, it leaves nothing running. Without Private, it
+// also unsets AMQPVariable if that broker may not be intended for tests.
 func Start(ctx context.Context, options Options) (*Running, error) {
 	if options.Log == nil {
 		options.Log = io.Discard
@@ -69,8 +69,8 @@ func Start(ctx context.Context, options Options) (*Running, error) {
 	return running, nil
 }
 
-// leaveBroker drops the address of a broker that was exported without any variable of the tests' own: it has the same name for
-// the command line, whose broker is no place for tests or benchmarks.
+// leaveBroker unsets AMQPVariable if no test-only variable accompanies it. The CLI reads the same variable, so it may
+// point to a production broker, which tests and benchmarks must not use.
 func leaveBroker(log io.Writer) {
 	_, ours := os.LookupEnv(ExternalVariable)
 	if os.Getenv(AMQPVariable) == "" || os.Getenv(PostgresVariable) != "" || ours {
@@ -155,7 +155,7 @@ func (r *Running) build(ctx context.Context, remaining plan, options Options) (_
 	return localServer(r.dir.path, *k, behind)
 }
 
-// Server returns the server of that name, or nil when it was not asked for.
+// Server returns the named server, or nil if it was not requested.
 func (r *Running) Server(name string) *Server {
 	for _, server := range r.servers {
 		if server.Name() == name {
@@ -165,7 +165,7 @@ func (r *Running) Server(name string) *Server {
 	return nil
 }
 
-// Environment is what a command needs in order to find the servers, each entry in the form NAME=value.
+// Environment returns the variables that a command needs to find the servers, in the form NAME=value.
 func (r *Running) Environment() []string {
 	var variables, external []string
 	for _, server := range r.servers {
@@ -180,7 +180,7 @@ func (r *Running) Environment() []string {
 	return append(variables, ExternalVariable+"="+strings.Join(external, ","))
 }
 
-// Stop ends every server that Start started and deletes their data. A second Stop does nothing.
+// Stop stops the servers that Start started and deletes their data. Further calls do nothing.
 func (r *Running) Stop() error {
 	failures := make([]error, len(r.servers))
 	var group sync.WaitGroup
@@ -230,6 +230,6 @@ func names(of []kind) []string {
 	return list
 }
 
-// patience bounds each single step: a start, a graceful stop. RabbitMQ has needed more than three minutes to start on a machine
-// with twenty times as much to do as it has cores.
+// patience is the timeout of one step, such as startup or shutdown. RabbitMQ can take over three minutes to start when
+// the machine's load is twenty times its core count.
 const patience = 10 * time.Minute

@@ -37,21 +37,21 @@ func TestEnvironmentWinsAndMustAnswer(t *testing.T) {
 	t.Setenv(AMQPVariable, "amqp://guest:secret@127.0.0.1:1/")
 	t.Setenv(PostgresVariable, "postgres://127.0.0.1:1/")
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // one look is enough: the port refuses
+	cancel() // one attempt is enough, because the port is closed
 	running, err := Start(ctx, Options{Only: []string{"rabbitmq"}})
 	require.Nil(t, running)
 	require.ErrorContains(t, err, AMQPVariable+" is set but the server does not answer")
 	assert.NotContains(t, err.Error(), "secret")
 }
 
-// What is exported for the command line may be production's: neither tests nor benchmarks go there.
+// A broker URL exported for the CLI may point to production, so tests and benchmarks must not use it.
 func TestBrokerOfTheCommandLineIsLeftAlone(t *testing.T) {
 	const production = "amqp://guest:secret@127.0.0.1:1/"
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // nothing is started
+	cancel() // prevents any server from starting
 	for also, used := range map[string]bool{"WATERMILL_INBOX_DSN": false, PostgresVariable: true, ExternalVariable: true} {
 		for _, own := range []string{PostgresVariable, ExternalVariable} {
-			t.Setenv(own, "") // puts it back at the end
+			t.Setenv(own, "") // restores the variable after the test
 			require.NoError(t, os.Unsetenv(own))
 		}
 		t.Setenv(AMQPVariable, production)
@@ -152,7 +152,7 @@ func TestContainerWithoutAToolHasNoControlScript(t *testing.T) {
 	for _, k := range kinds {
 		n, err := composeNode(t.TempDir(), "compose.yaml", "docker", k, "postgres://postgres@127.0.0.1:5432/")
 		require.NoError(t, err)
-		assert.Equal(t, k.control != "", n.control != "", k.name) // else the variable to export has no name
+		assert.Equal(t, k.control != "", n.control != "", k.name) // a script needs a variable name to be exported under
 	}
 }
 

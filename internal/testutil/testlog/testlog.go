@@ -1,5 +1,5 @@
-// Package testlog keeps log lines so that a test can ask for them while they are still written;
-// Watermill's capture logger hands out its map without its lock.
+// Package testlog records log lines that a test can read while other goroutines are logging. Watermill's capture
+// logger is unsuitable, because it returns its map without synchronization.
 package testlog
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
-// Logger keeps what is logged. It is safe for concurrent use.
+// Logger records log lines. It is safe for concurrent use.
 type Logger struct {
 	fields watermill.LogFields
 	sink   *sink
@@ -21,14 +21,14 @@ type sink struct {
 	lines []string
 }
 
-// New makes an empty logger.
+// New returns an empty logger.
 func New() *Logger { return &Logger{sink: &sink{}} }
 
-// Has reports whether some line of a level ("error", "info", "debug", "trace") holds all of parts,
-// in its text, its error or its fields.
+// Has reports whether a line at level ("error", "info", "debug" or "trace") contains all of parts in its
+// message, error or fields.
 func (l *Logger) Has(level string, parts ...string) bool { return l.Count(level, parts...) > 0 }
 
-// Count counts such lines.
+// Count returns the number of lines at level that contain all of parts.
 func (l *Logger) Count(level string, parts ...string) (n int) {
 	l.sink.mu.Lock()
 	defer l.sink.mu.Unlock()
@@ -47,7 +47,7 @@ next:
 	return n
 }
 
-// String gives all lines.
+// String returns all lines.
 func (l *Logger) String() string {
 	l.sink.mu.Lock()
 	defer l.sink.mu.Unlock()
@@ -67,21 +67,21 @@ func (l *Logger) write(level, msg string, err error, fields watermill.LogFields)
 	l.sink.lines = append(l.sink.lines, line)
 }
 
-// Error keeps a line.
+// Error records a line at error level.
 func (l *Logger) Error(msg string, err error, fields watermill.LogFields) {
 	l.write("error", msg, err, fields)
 }
 
-// Info keeps a line.
+// Info records a line at info level.
 func (l *Logger) Info(msg string, fields watermill.LogFields) { l.write("info", msg, nil, fields) }
 
-// Debug keeps a line.
+// Debug records a line at debug level.
 func (l *Logger) Debug(msg string, fields watermill.LogFields) { l.write("debug", msg, nil, fields) }
 
-// Trace keeps a line.
+// Trace records a line at trace level.
 func (l *Logger) Trace(msg string, fields watermill.LogFields) { l.write("trace", msg, nil, fields) }
 
-// With gives a logger that adds fields and keeps its lines in the same place.
+// With returns a logger that adds fields and shares its recorded lines with l.
 func (l *Logger) With(fields watermill.LogFields) watermill.LoggerAdapter {
 	return &Logger{fields: l.fields.Add(fields), sink: l.sink}
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// inCompany delivers others around each message: one before, whose handler lasts until the rest is handed on, and some behind. So they
-// share a transaction, of which the message is the first.
+// inCompany surrounds each message with filler messages. The handler of the first filler blocks until the rest are
+// delivered, so the message starts a transaction that it shares with the later fillers.
 type inCompany struct{ message.Subscriber }
 
-// companyKey has, in the context of the others, all that their handler does.
+// companyKey is the context key of the function that replaces the handler for a filler message.
 type companyKey struct{}
 
 func (c inCompany) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The checker of the test above finds what is wrong with programs that are wrong, and names it.
+// The checker reports the expected violation for each deliberately incorrect program.
 func TestCheckerCatchesWhatPeopleWriteByHand(t *testing.T) {
 	for _, test := range []struct{ variant, point, kind, violation string }{
 		{"inbox off", "after ack", "crash", "effect doubled"},

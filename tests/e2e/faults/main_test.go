@@ -1,5 +1,4 @@
-// Package faults breaks what the library promises, at every step of a message's way, and looks at
-// what is left afterwards.
+// Package faults injects failures at every step of message processing, and checks that the library's guarantees hold.
 package faults
 
 import (

@@ -21,7 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Such a process is this test's binary, run again with these variables set.
+// These variables make the test binary run pointProcess instead of the tests.
 const (
 	pointVariable   = "WATERMILL_INBOX_TEST_POINT"
 	kindVariable    = "WATERMILL_INBOX_TEST_KIND"
@@ -32,15 +32,15 @@ const (
 
 var errFault = errors.New("the fault")
 
-// fault is what goes wrong, once, and where.
+// fault is a failure that is injected once, at the given point.
 type fault struct {
 	point, kind string
 	fired       atomic.Bool
-	later       atomic.Bool        // not before the handler has failed
-	stop        context.CancelFunc // ends the router
+	later       atomic.Bool        // disables the fault until the handler has failed
+	stop        context.CancelFunc // stops the router
 }
 
-// at does the fault if this is its step.
+// at injects the fault if point matches and the fault has not fired yet.
 func (f *fault) at(point string) error {
 	if point != f.point || f.later.Load() || !f.fired.CompareAndSwap(false, true) {
 		return nil
@@ -49,7 +49,7 @@ func (f *fault) at(point string) error {
 	switch f.kind {
 	case "crash":
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-		select {} // the signal is on its way
+		select {} // wait for the signal
 	case "error":
 		return errFault
 	case "panic":
@@ -60,18 +60,18 @@ func (f *fault) at(point string) error {
 	return nil
 }
 
-// crashesElsewhere reports whether a crash is still to come at a step that is not the forwarder's.
+// crashesElsewhere reports whether the fault is a crash at a step outside the forwarder.
 func (f *fault) crashesElsewhere() bool {
-	return f.kind == "crash" && !slices.Contains(forwarderPoints, f.point) // also while the signal is on its way
+	return f.kind == "crash" && !slices.Contains(forwarderPoints, f.point) // ignores fired, because SIGKILL may still be pending
 }
 
-// losesClaim reports whether the answer to the next claim that finds rows is lost, while this process goes on.
+// losesClaim reports whether the result of the next nonempty claim will be lost while this process keeps running.
 func (f *fault) losesClaim() bool {
 	return f.kind == "error" && f.point == "after claim" && !f.fired.Load()
 }
 
-// pointProcess delivers one message until it is acknowledged, and once more as a broker does that
-// has lost the acknowledgement, and waits until the answer to it is published.
+// pointProcess delivers one message until it is acknowledged, and then once more to simulate a lost ack. It waits
+// until the reply is published.
 func pointProcess() int {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -99,17 +99,17 @@ func pointProcess() int {
 	return 0
 }
 
-// program is what the process runs, as it should be or broken in one way.
+// program is the service under test, in its correct form or with one deliberate bug.
 type program struct {
 	db     *sql.DB
 	work   *uow.UnitOfWork
 	fault  *fault
 	finish context.CancelFunc
-	away   atomic.Int32                                // for so many calls what the handler needs is away
-	around func(message.Subscriber) message.Subscriber // the broker, or nil
+	away   atomic.Int32                                // number of handler calls that must still fail
+	around func(message.Subscriber) message.Subscriber // optional wrapper for the broker
 }
 
-// library is the program as it should be, with one change or none.
+// library builds the program on the library's router. The optional change modifies the correct configuration.
 func (p *program) library(change func(*router.Config)) (runnable, error) {
 	cfg := router.Config{
 		UnitOfWork: p.work, Inbox: inboxstore.New(p.work), Outbox: faultySource{outboxstore.New(p.work), p.fault},
@@ -130,7 +130,7 @@ func (p *program) library(change func(*router.Config)) (runnable, error) {
 	return r, err
 }
 
-// unlessAway lets the first call of a handler fail where that is asked for, and the fault come after it.
+// unlessAway fails the first p.away calls of the handler. The first failure enables a deferred fault.
 func (p *program) unlessAway(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		if p.away.Add(-1) >= 0 {
@@ -166,7 +166,7 @@ func (p *program) broker() message.Subscriber {
 	return broker
 }
 
-// handle has an effect and an answer.
+// handle returns a handler that writes an effect and returns a reply.
 func handle(f *fault) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		if does, ok := msg.Context().Value(companyKey{}).(func()); ok {
@@ -184,7 +184,7 @@ func handle(f *fault) message.HandlerFunc {
 	}
 }
 
-// forwarded waits until nothing is left to forward, or ctx ends.
+// forwarded waits until the outbox and the durable inbox are drained. It returns false if ctx is canceled first.
 func forwarded(ctx context.Context, db *sql.DB) bool {
 	for ctx.Err() == nil {
 		var n int
@@ -192,12 +192,12 @@ func forwarded(ctx context.Context, db *sql.DB) bool {
 			+ (SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased'))`).Scan(&n); err == nil && n == 0 {
 			return true
 		}
-		time.Sleep(time.Millisecond) // a poll
+		time.Sleep(time.Millisecond)
 	}
 	return false
 }
 
-// delivering marks the context of a delivery, so that its transaction is told from others.
+// delivering is the context key that distinguishes a delivery's transaction from other transactions.
 type delivering struct{}
 
 // redelivering is a broker with one message.
@@ -231,7 +231,7 @@ func (b *redelivering) Subscribe(ctx context.Context, _ string) (<-chan *message
 
 func (*redelivering) Close() error { return nil }
 
-// faultyBeginner has the steps of the transaction of a delivery.
+// faultyBeginner injects faults into the transaction of a delivery.
 type faultyBeginner struct {
 	uow.Beginner
 	fault *fault
@@ -249,7 +249,7 @@ func (b faultyBeginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn
 		return nil, err
 	}
 	failed := true
-	defer func() { // a driver that fails, or panics, holds nothing
+	defer func() { // like a real driver, release the connection after an error or panic
 		if failed {
 			_ = conn.Rollback(context.WithoutCancel(ctx))
 		}
@@ -267,7 +267,7 @@ type faultyConn struct {
 	staged bool
 }
 
-// Query is the store's: the first one stages the inbox row.
+// Query injects the fault after the store's first query, which inserts the inbox row.
 func (c *faultyConn) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
 	rows, err := c.Conn.Query(ctx, query, args...)
 	if err != nil || c.staged {
@@ -295,10 +295,10 @@ func (c *faultyConn) Commit(ctx context.Context) error {
 	if err := c.Conn.Commit(ctx); err != nil {
 		return err
 	}
-	return c.fault.at("after commit") // committed, but nobody gets to know
+	return c.fault.at("after commit") // the commit succeeded, but the caller may see a failure
 }
 
-// faultySource has the steps of the forwarder at the database.
+// faultySource injects faults into the forwarder's database calls.
 type faultySource struct {
 	*outboxstore.Store
 	fault *fault
@@ -309,10 +309,10 @@ func (s faultySource) Claim(ctx context.Context, request outboxstore.ClaimReques
 		return nil, err
 	}
 	if s.fault.crashesElsewhere() {
-		return nil, nil // or it would hit the forwarder too, at a step that nobody chose
+		return nil, nil // keep the forwarder idle, so that the crash cannot interrupt it at a random step
 	}
 	if s.fault.losesClaim() {
-		request.Lease = time.Second // nobody publishes under it, and its end is waited for; all others outlast a slow machine
+		request.Lease = time.Second // the test waits for this lost lease to expire; other leases must outlast a slow machine
 	}
 	rows, err := s.Store.Claim(ctx, request)
 	if err == nil && len(rows) > 0 {
@@ -334,7 +334,7 @@ func (s faultySource) Complete(ctx context.Context, leases []outboxstore.Lease, 
 	return n, err
 }
 
-// faultyPublisher is the broker on the other side: a table.
+// faultyPublisher simulates the destination broker with a table.
 type faultyPublisher struct {
 	db    *sql.DB
 	fault *fault

@@ -15,8 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
-// points are the steps of a message's way: from its delivery to the acknowledgement, and from the
-// outbox to the broker.
+// points are the steps at which a fault is injected: from delivery to ack, and from the outbox to the broker.
 var (
 	points = append([]string{
 		"before begin", "after begin", "after stage", "after handler", "before commit", "after commit", "before ack", "after ack",
@@ -24,22 +23,21 @@ var (
 	forwarderPoints = []string{"before claim", "after claim", "before publish", "after publish", "before complete", "after complete"}
 )
 
-// kinds are what goes wrong there: the process is killed, the step fails or panics, or the router is
-// told to end.
+// kinds are the types of fault: the process is killed, the step fails or panics, or the router's context is canceled.
 var kinds = []string{"crash", "error", "panic", "context end"}
 
-// meaningless are the pairs that do not exist: nothing of ours runs after an ack that could fail.
+// meaningless lists the impossible combinations. No library code that could fail runs after an ack.
 var meaningless = map[string]bool{"after ack, error": true, "after ack, panic": true}
 
-// A3, A5, A8, C5, D1: whatever goes wrong at whatever step, after a restart the message has had its
-// effect once, its inbox row stands, and what it sent is published, twice only where the fault came
-// between the publication and the record of it.
+// A3, A5, A8, C5, D1: after any fault at any step and a restart, the message has exactly one effect and an
+// inbox row, and its reply is published. The reply may be duplicated only by a fault between publishing it
+// and recording that in the outbox.
 func TestA3_A5_A8_C5_EveryStepFailsInEveryWay(t *testing.T) {
 	for name, prepare := range map[string]func(*testing.T) pointDatabase{"SQLite": sqliteDatabase, "Postgres": postgresDatabase} {
 		t.Run(name, func(t *testing.T) {
 			for _, point := range points {
 				for _, kind := range kinds {
-					// On SQLite only a crash leaves something else than on Postgres.
+					// Only a crash can leave a different state on SQLite than on Postgres.
 					if meaningless[point+", "+kind] || name == "SQLite" && kind != "crash" && os.Getenv("WATERMILL_INBOX_FULL") == "" {
 						continue
 					}
@@ -54,7 +52,7 @@ func TestA3_A5_A8_C5_EveryStepFailsInEveryWay(t *testing.T) {
 	}
 }
 
-// B6, A21: so it is when the handler fails, and the message waits for its next try, at each step of that and of the delivery that follows; and when it
+// B6, A21: the same guarantees hold at each step of storing a failed message and retrying it, and when the message
 // shares its transaction with others.
 func TestB6_EveryStepOfSteppingAsideFails(t *testing.T) { everyStepFails(t, "waits for its next try") }
 func TestA3_A21_EveryStepOfASharedTransactionFails(t *testing.T) {
@@ -104,23 +102,21 @@ func (db pointDatabase) expireLeases(t *testing.T) {
 	}
 }
 
-// try lets a process meet the fault, starts another one after it unless it came to its end, and
-// returns the promises that are broken.
+// try runs a process with the fault, restarts it if it did not finish, and returns the violated guarantees.
 func (db pointDatabase) try(t *testing.T, point, kind, variant string) []string {
 	t.Helper()
 	out := db.process(t, point, kind, variant)
 	require.Contains(t, out, "fired", "the step was not reached")
 	if !strings.Contains(out, "drained") {
 		if kind == "crash" || kind == "panic" {
-			db.expireLeases(t) // of the process that is gone
+			db.expireLeases(t) // the dead process may have held leases
 		}
 		require.Contains(t, db.process(t, "none", "none", variant), "drained")
 	}
 	return db.violations(t, point, kind)
 }
 
-// process runs the program of point_process_test.go to its end, whatever end that is, and returns
-// what it printed.
+// process runs pointProcess in a child process until it exits or crashes, and returns its output.
 func (db pointDatabase) process(t *testing.T, point, kind, variant string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -137,7 +133,7 @@ func (db pointDatabase) process(t *testing.T, point, kind, variant string) strin
 	return out.String()
 }
 
-// violations are the promises that are broken, now that all is over. Empty is good.
+// violations checks the final state of the database and returns the violated guarantees.
 func (db pointDatabase) violations(t *testing.T, point, kind string) (broken []string) {
 	t.Helper()
 	count := func(query string) (n int) {
@@ -156,8 +152,8 @@ func (db pointDatabase) violations(t *testing.T, point, kind string) (broken []s
 	check(count(`SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`) > 0, "outbox row left")
 	published := count(`SELECT count(*) FROM published`)
 	check(published == 0, "answer lost")
-	// A forwarder that dies between the two has published what nobody knows of. One that is told to
-	// end finishes what it has begun.
+	// A failure between publishing and completing a row causes a duplicate. A graceful shutdown must not, because the
+	// forwarder finishes its current rows.
 	between := point == "after publish" || point == "before complete"
 	check(published > 2 || published > 1 && (!between || kind == "context end"), "answer published again")
 	return broken

@@ -12,8 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/faults/mistakes"
 )
 
-// variants are the program as it should be, and as it is written by people who have no inbox. A
-// checker that finds nothing wrong with the others is broken.
+// variants holds the correct programs and the deliberately incorrect ones, for which the checker must report a violation.
 var variants = map[string]func(p *program) (runnable, error){
 	"none": func(p *program) (runnable, error) { return p.library(nil) },
 	"inbox off": func(p *program) (runnable, error) {
@@ -37,7 +36,7 @@ var variants = map[string]func(p *program) (runnable, error){
 	"published before the commit": func(p *program) (runnable, error) { return p.byHand(mistakes.PublishedBeforeCommit) },
 }
 
-// tryLater lets the message fail twice in each process, and wait for its next try in the inbox.
+// tryLater makes the message fail twice in each process and wait in the inbox for its retry.
 func (p *program) tryLater(c *router.Config) {
 	p.away.Store(2)
 	p.fault.later.Store(true)
@@ -50,7 +49,7 @@ type runnable interface {
 	AddMiddleware(m ...message.HandlerMiddleware)
 }
 
-// byHand is Watermill's router with a handler that keeps the inbox by itself.
+// byHand returns Watermill's router with a handler that manages the inbox manually.
 func (p *program) byHand(mistake func(*inboxstore.Store, string, mistakes.Handle) message.NoPublishHandlerFunc) (runnable, error) {
 	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	if err == nil {
@@ -59,7 +58,7 @@ func (p *program) byHand(mistake func(*inboxstore.Store, string, mistakes.Handle
 	return r, err
 }
 
-// handle runs the handler in the transaction of ctx and publishes its answer.
+// handle runs the handler in the transaction of ctx and publishes its reply.
 func (p *program) handle(ctx context.Context, msg *message.Message) error {
 	msg.SetContext(ctx)
 	answers, err := handle(p.fault)(msg)

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
-// What is verified, linted and tested are the modules of the workspace, so each has to be one of them.
+// Every module must be in the workspace, because only workspace modules are verified, linted and tested.
 // A module's path must match its directory, because the Makefile and the runner derive one from the other.
 func TestNoModuleIsForgotten(t *testing.T) {
 	const root = "../../.."

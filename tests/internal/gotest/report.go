@@ -35,18 +35,17 @@ func (t test) within(other test) bool {
 type failure struct {
 	test
 	said  string
-	tests int // that failed: its subtests, where it is run again whole
+	tests int // number of failed tests, including the subtests that are rerun with this test
 }
 
-// report reads what "go test" does, and prints it: one line for a package that passes, everything that a failing
-// test said.
+// report reads "go test" events. It prints one line for a passing package and the full output of a failing test.
 type report struct {
 	out         io.Writer
-	output      map[test]*strings.Builder // what each running test has printed; a package is a test without a name
+	output      map[test]*strings.Builder // output of each running test; an empty test name means the package
 	running     map[test]bool
 	passes      map[test]bool
-	failures    []failure // of the tests to run again, not of those that failed only because a subtest did
-	broken      []string  // packages that failed otherwise than by a test that came to its end
+	failures    []failure // tests to rerun; excludes parents that failed only because of a subtest
+	broken      []string  // packages with a failure other than an ordinary test failure
 	skipped     []string
 	slow        []timed
 	ran, passed int
@@ -80,7 +79,7 @@ func (r *report) read(events io.Reader) error {
 func (r *report) line(line []byte) {
 	var e event
 	if json.Unmarshal(line, &e) != nil {
-		r.print(string(line)) // go itself speaks in between
+		r.print(string(line)) // plain output from the go command
 		return
 	}
 	of := test{e.Package, e.Test}
@@ -124,7 +123,7 @@ func (r *report) testEnded(of test, e event, said string) {
 	case "pass":
 		r.passed++
 		r.passes[of] = true
-		if strings.Contains(said, dataRace) { // an example passes all the same
+		if strings.Contains(said, dataRace) { // an example passes despite a data race
 			r.print(said)
 			r.broken = append(r.broken, of.pkg)
 		}
@@ -136,11 +135,11 @@ func (r *report) testEnded(of test, e event, said string) {
 	}
 }
 
-// frame is a line by which "go test" says where it is.
+// frame matches the status lines of "go test", such as "=== RUN".
 var frame = regexp.MustCompile(`(?m)^\s*(=== |--- ).*\n`)
 
-// failed notes a test that is to run again. One that complained by itself takes its subtests along; one that did
-// not has failed because of them.
+// failed records a test to rerun. A parent with its own output replaces its failed subtests. A parent without output
+// failed only because of them, and is not recorded.
 func (r *report) failed(f failure) {
 	inner := func(other failure) bool { return other.within(f.test) }
 	if slices.ContainsFunc(r.failures, inner) {
@@ -158,14 +157,14 @@ func (r *report) failed(f failure) {
 	r.failures = append(r.failures, f)
 }
 
-// packageEnded prints a package's closing lines, of which only the last says something when it passed.
+// packageEnded prints a package's final output. For a passing package, it prints only the last line.
 func (r *report) packageEnded(e event, said string) {
 	if e.Action != "fail" {
 		r.print(tail(said))
 		return
 	}
-	// "FAIL" alone on a line is the testing package's own end. A race between tests is in no test's output. A test that
-	// was running when the process died has no end of its own, and has the most to tell.
+	// A bare "FAIL" line shows that the test binary finished normally. A race between tests appears only in the package's
+	// output. A test that was running when the process died has no final event, so its output is printed here.
 	whole := slices.ContainsFunc(r.failures, func(f failure) bool { return f.pkg == e.Package }) &&
 		slices.Contains(strings.Split(said, "\n"), "FAIL") && !grave.MatchString(said)
 	for of := range r.running {
@@ -191,7 +190,7 @@ func tail(text string) string {
 	return lines[len(lines)-1] + "\n"
 }
 
-// unended are the packages of whose end "go test" said nothing, because it died.
+// unended returns the packages that have no result because "go test" died.
 func (r *report) unended() (packages []string) {
 	for of := range r.running {
 		packages = append(packages, of.pkg)

@@ -46,13 +46,13 @@ const died = `{"Action":"run","Package":"f","Test":"TestHung"}
 {"Action":"fail","Package":"f"}
 `
 
-// judge has the verdict on a run that prints these events, the first time and the next ones.
+// judge returns the verdict on simulated runs. Each element of runs holds the events of one "go test" call.
 func judge(t *testing.T, allowSkips bool, runs ...string) (out string, ok bool, calls [][]string) {
 	t.Helper()
 	return judgeOf(t, nil, allowSkips, runs...)
 }
 
-// judgeOf is judge on a run that is to test these packages.
+// judgeOf is like judge, but expects results for the given packages.
 func judgeOf(t *testing.T, expected []string, allowSkips bool, runs ...string) (out string, ok bool, calls [][]string) {
 	t.Helper()
 	var printed strings.Builder

@@ -12,11 +12,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
-// maxFlaky tests may pass only when they run again. More are a fault.
+// maxFlaky is the maximum number of failed tests to rerun. More failures than that fail the run.
 const maxFlaky = 2
 
-// verdict decides whether a change passes. A test that fails is run again, alone, when the others are done: on a
-// busy machine one may fail by chance. It is named then, so that the next change fixes it.
+// verdict decides whether a test run passes. A test can fail by chance on a busy machine, so a failed test is rerun in
+// isolation after the others. If it then passes, it is reported as flaky so that it gets fixed.
 type verdict struct {
 	out           io.Writer
 	allowSkips    bool
@@ -26,11 +26,11 @@ type verdict struct {
 	run           func(flags, packages []string, read func(events io.Reader) error) error
 }
 
-// of runs the tests of the packages.
+// of tests the packages and reports whether the run passed.
 func (v verdict) of(flags, packages []string) bool {
 	r := newReport(v.out)
 	for _, path := range packages {
-		r.running[test{pkg: path}] = true // one of which nothing is heard was not tested
+		r.running[test{pkg: path}] = true // a package without events counts as untested
 	}
 	failed := v.run(flags, packages, r.read)
 	if v.meter != nil {
@@ -58,7 +58,7 @@ func (v verdict) of(flags, packages []string) bool {
 	return wrong == ""
 }
 
-// wrong says what no second try can excuse.
+// wrong returns the reason why the run fails regardless of reruns, or "" if there is none.
 func (v verdict) wrong(r *report, failed error) string {
 	var exit *exec.ExitError
 	switch {
@@ -91,15 +91,15 @@ func (v verdict) wrong(r *report, failed error) string {
 	return ""
 }
 
-// grave is what shows a fault of the code, however seldom it comes: a data race, a panic, a goroutine or a
-// connection that is left behind, and a message that is lost or has had its effect twice.
+// grave matches output that indicates a bug even if it is rare: a data race, a panic, a leaked goroutine or
+// connection, or a lost or duplicated message.
 var grave = regexp.MustCompile(`(?m)` + dataRace + `|race detected|^\s*(panic|fatal error): .*|unexpected goroutines|connection leaked` +
 	`|\b(lost|double)=-?[1-9]\d*|effect (lost|doubled|without a commit)|answer (lost|published again)`)
 
 const dataRace = "DATA RACE"
 
-// again runs each test that failed alone, and says which failed a second time. Goroutines that are left behind are
-// looked for in packages without a failure only (goleak): what this one's others left, the next run finds.
+// again reruns each failed test in isolation and describes those that fail again. goleak checks only packages without
+// failures, so a leak in the package's other tests is not detected until the next run.
 func (v verdict) again(r *report, flags []string) string {
 	var flaky, failed []string
 	for _, f := range r.failures {
@@ -124,7 +124,7 @@ func (v verdict) again(r *report, flags []string) string {
 	return ""
 }
 
-// pattern is the value of "go test -run" for this test alone.
+// pattern returns the "go test -run" pattern that matches only this test.
 func (t test) pattern() string {
 	parts := strings.Split(t.name, "/")
 	for i, part := range parts {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fails are the events of a package in which these tests fail, each saying the same.
+// fails returns the events of a package in which the named tests fail with the same output.
 func fails(t *testing.T, said string, names ...string) string {
 	t.Helper()
 	var events strings.Builder
@@ -32,7 +32,7 @@ func fails(t *testing.T, said string, names ...string) string {
 	return events.String()
 }
 
-// passes are the events of a run in which these tests pass.
+// passes returns the events of a run in which the named tests pass.
 func passes(names ...string) string {
 	events := ""
 	for _, name := range names {
@@ -143,7 +143,7 @@ func TestSubtestsCountThoughTheirTestIsRunAgainWhole(t *testing.T) {
 	assert.Contains(t, out, "3 tests failed")
 }
 
-// A test fails with its subtest. It is run again itself only if it had a complaint of its own.
+// A failed subtest also fails its parent. The parent is rerun only if it reported an error itself.
 func TestSubtestsRunAgainWithoutTheOthers(t *testing.T) {
 	_, _, calls := judge(t, false, fails(t, "too late", "TestX/a")+fails(t, "", "TestX"), passes("TestX/a", "TestX"))
 	assert.Equal(t, "^TestX$/^a$", calls[1][3])

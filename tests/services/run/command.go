@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// runCommand runs the command in the foreground and passes on its exit code, and to it the signals that arrive.
+// runCommand runs the command in the foreground, forwards signals to it, and returns its exit code.
 func runCommand(arguments, variables []string, signals <-chan os.Signal) (int, error) {
 	// An interrupted "go test" leaves its work directory behind, which may be in memory.
 	work, err := os.MkdirTemp(os.Getenv("GOTMPDIR"), "go-")
@@ -45,7 +45,7 @@ func runCommand(arguments, variables []string, signals <-chan os.Signal) (int, e
 	}
 }
 
-// exitCode is what a shell would report: 128 and the signal's number for a command that a signal ended.
+// exitCode returns the code that a shell would report, which is 128 plus the signal number for a killed command.
 func exitCode(err error) (int, error) {
 	var exit *exec.ExitError
 	if err == nil {
@@ -60,7 +60,7 @@ func exitCode(err error) (int, error) {
 	return exit.ExitCode(), nil
 }
 
-// terminal reports whether a person sits at the file: a character device other than the null device.
+// terminal reports whether file looks like a terminal: a character device other than the null device.
 func terminal(file *os.File) bool {
 	info, err := file.Stat()
 	if err != nil || info.Mode()&os.ModeCharDevice == 0 {

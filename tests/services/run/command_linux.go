@@ -7,11 +7,11 @@ import (
 	"syscall"
 )
 
-// isolate decides what a signal reaches. In a terminal the command shares our process group, so that it may read from
-// the terminal. Elsewhere it gets a group of its own and the signal goes to all of it: "go test" and "go run" do not
-// pass on what they get. If this process is killed, the kernel ends the command, as it does the servers.
+// isolate sets the command's process group and returns a function that signals it. In a terminal, the command shares
+// our group, so that it can read input. Elsewhere it gets a new group, which is signaled as a whole because "go test"
+// and "go run" do not forward signals. If this process is killed, the kernel terminates the command.
 func isolate(cmd *exec.Cmd, shared bool) (pass func(os.Signal)) {
-	runtime.LockOSThread() // the kernel watches the thread that starts the command: it must last
+	runtime.LockOSThread() // Pdeathsig fires when the starting thread exits, so keep the thread alive
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !shared, Pdeathsig: syscall.SIGTERM}
 	if shared {
 		return func(s os.Signal) { _ = cmd.Process.Signal(s) }

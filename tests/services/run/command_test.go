@@ -29,7 +29,7 @@ func TestCommandThatIsNotThere(t *testing.T) {
 }
 
 func TestSignalReachesTheWholeGroup(t *testing.T) {
-	// The outer shell waits for the inner one whatever it gets, as "go test" does for its tests.
+	// Like "go test", the outer shell does not forward the signal and keeps waiting for its child.
 	cmd := exec.Command("/bin/sh", "-c", `trap : TERM; sh -c 'trap "exit 0" TERM; echo ready; while :; do sleep 0.1; done'`)
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)

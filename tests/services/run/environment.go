@@ -2,11 +2,11 @@ package main
 
 import "github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 
-// databaseVariable is where the quickstart and the command line look for a database. It may name production's, so the
-// tests have a variable of their own, [services.PostgresVariable].
+// databaseVariable selects the database of the quickstart and the CLI. It may point to production, so the tests use
+// [services.PostgresVariable] instead.
 const databaseVariable = "WATERMILL_INBOX_DSN"
 
-// environment is what the command, or who pastes it, needs in order to find the servers.
+// environment returns the variables that a command or an interactive shell needs to find the servers.
 func environment(servers *services.Running) []string {
 	variables := servers.Environment()
 	if postgres := servers.Server("postgres"); postgres != nil {

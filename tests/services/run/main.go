@@ -2,7 +2,7 @@
 //
 //	go run ./tests/services/run [-only postgres,rabbitmq] [-- COMMAND ARGUMENTS...]
 //
-// The command's exit code becomes its own. Without a command it prints the variables to export and keeps the servers
+// It exits with the command's exit code. Without a command, it prints the variables to export and runs the servers
 // until it is interrupted.
 package main
 
@@ -48,7 +48,7 @@ func run(options services.Options, arguments []string) (code int, err error) {
 	servers, err := start(options, signals)
 	if len(arguments) == 0 && errors.Is(err, errInterrupted) {
 		fmt.Fprintln(os.Stderr, err)
-		return 0, nil // nobody waits for the servers any more
+		return 0, nil // without a command, an interrupt is the normal way to exit
 	}
 	if err != nil {
 		return 1, err
@@ -71,7 +71,7 @@ func run(options services.Options, arguments []string) (code int, err error) {
 
 var errInterrupted = errors.New("while starting")
 
-// start gives up when a signal arrives, with everything stopped.
+// start starts the servers. A signal cancels the startup and stops them.
 func start(options services.Options, signals <-chan os.Signal) (*services.Running, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
@@ -89,8 +89,8 @@ func start(options services.Options, signals <-chan os.Signal) (*services.Runnin
 	return servers, err
 }
 
-// orphaned turns the parent's death into a signal: "go run" that is killed leaves its program, and the servers with
-// it, to nobody.
+// orphaned sends SIGTERM on signals when the parent process dies. Without it, killing "go run" would leave this
+// program and its servers running.
 func orphaned(signals chan<- os.Signal) {
 	parent := os.Getppid()
 	go func() {

@@ -11,9 +11,9 @@ import (
 // verifying is set by [VerifyTestMain], which removes everything that a package's tests share.
 var verifying bool
 
-// VerifyTestMain runs a package's tests, removes the servers and templates that they share, and fails if a goroutine is left.
-// Those of a proxy do not count: toxiproxy reads on from a client whose server is gone, and what it has read then waits
-// for ever to be taken.
+// VerifyTestMain runs a package's tests, removes the servers and templates that they share, and fails if a
+// goroutine leaks. It ignores toxiproxy's goroutines, which block indefinitely on data from a client whose
+// server has disconnected.
 func VerifyTestMain(m goleak.TestingM) {
 	verifying = true
 	goleak.VerifyTestMain(sharing{m},

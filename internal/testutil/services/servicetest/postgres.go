@@ -17,8 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
-// PostgresDSN makes an empty database for this test alone and returns its connection string. The database is dropped
-// when the test ends, with whatever is still connected to it.
+// PostgresDSN creates an empty database for the test and returns its connection string. The database is dropped when
+// the test ends, even if it has open connections.
 func PostgresDSN(t testing.TB) string {
 	t.Helper()
 	superuser := address(t, services.PostgresVariable)
@@ -57,7 +57,7 @@ func withPool(dsn string, fn func(*sql.DB) error) error {
 	return errors.Join(fn(db), db.Close())
 }
 
-// withDatabase points a connection string, in either of the two forms of libpq, at another database.
+// withDatabase replaces the database name in a libpq connection string, in URL or keyword/value format.
 func withDatabase(dsn, name string) string {
 	address, err := url.Parse(dsn)
 	if err != nil || address.Scheme == "" {

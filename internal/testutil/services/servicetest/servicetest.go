@@ -1,4 +1,4 @@
-// Package servicetest gives a test the real servers it needs, or skips it where none was started.
+// Package servicetest gives tests access to real servers. It skips a test whose servers were not started.
 package servicetest
 
 import (
@@ -17,8 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
-// PgBouncerDSN makes an empty database as PostgresDSN does, and returns connection strings that lead to it directly, and
-// through a PgBouncer in transaction mode, where each transaction may get another connection.
+// PgBouncerDSN is like [PostgresDSN], but also returns a connection string that goes through PgBouncer in transaction
+// mode, where each transaction may use a different connection.
 func PgBouncerDSN(t testing.TB) (direct, through string) {
 	t.Helper()
 	superuser, pooler := address(t, services.PostgresVariable), address(t, services.PgBouncerVariable)
@@ -35,13 +35,13 @@ func PrivatePgBouncerDSN(t testing.TB) (direct, through string) {
 	return withDatabase(superuser, name), withDatabase(pooler.URL, name)
 }
 
-// StatementModeDSN leads through a PgBouncer in statement mode, where nothing of this library can work.
+// StatementModeDSN returns a connection string for PgBouncer in statement mode, which the library does not support.
 func StatementModeDSN(t testing.TB) string {
 	t.Helper()
 	return withDatabase(address(t, services.PgBouncerVariable), services.StatementMode)
 }
 
-// SessionModeDSN leads through a PgBouncer in session mode, to a database without the library's tables.
+// SessionModeDSN returns a connection string for PgBouncer in session mode. The database lacks the library's tables.
 func SessionModeDSN(t testing.TB) string {
 	t.Helper()
 	return withDatabase(address(t, services.PgBouncerVariable), services.SessionMode)
@@ -65,8 +65,8 @@ func MotoURL(t testing.TB) string {
 	return address(t, services.MotoVariable)
 }
 
-// MySQLDSN makes an empty database on MariaDB or MySQL for this test alone and returns its connection string, in the form of
-// github.com/go-sql-driver/mysql, which the test has to import: the library requires no such driver.
+// MySQLDSN creates an empty MariaDB or MySQL database for the test and returns its connection string. The test must
+// import github.com/go-sql-driver/mysql, because the library does not depend on it.
 func MySQLDSN(t testing.TB) string {
 	t.Helper()
 	superuser := address(t, services.MySQLVariable)
@@ -86,14 +86,13 @@ func MySQLDSN(t testing.TB) string {
 	return server[:strings.LastIndex(server, "/")+1] + name + parameters
 }
 
-// PrivatePostgres starts a Postgres of the test's own, which it may stop, kill and start again. It takes a few seconds.
+// PrivatePostgres starts a separate Postgres that the test may stop, kill and restart. Startup takes a few seconds.
 func PrivatePostgres(t testing.TB) *services.Server {
 	t.Helper()
 	return private(t, "postgres", services.PostgresVariable)
 }
 
-// PrivateRabbitMQ starts a RabbitMQ of the test's own, which it may stop, kill and start again. It takes about ten
-// seconds.
+// PrivateRabbitMQ starts a separate RabbitMQ that the test may stop, kill and restart. Startup takes about ten seconds.
 func PrivateRabbitMQ(t testing.TB) *services.Server {
 	t.Helper()
 	return private(t, "rabbitmq", services.AMQPVariable)
@@ -105,8 +104,9 @@ var shared struct {
 	running *services.Running
 }
 
-// SharedRabbitMQ is a RabbitMQ for the tests of one package that change the broker itself, its alarms and users say. One test
-// has it at a time, and leaves it as it was. The first one starts it, and [VerifyTestMain], which the package needs, stops it.
+// SharedRabbitMQ returns a per-package RabbitMQ for tests that change broker-wide state, such as alarms and users.
+// Each test has exclusive access and must undo its changes. The first call starts the broker. The package must use
+// [VerifyTestMain], which stops it.
 func SharedRabbitMQ(t testing.TB) *services.Server {
 	t.Helper()
 	shared.Lock()
@@ -132,7 +132,7 @@ func private(t testing.TB, name, variable string) *services.Server {
 func start(t testing.TB, name, variable string) *services.Running {
 	t.Helper()
 	testutil.Extended(t)
-	address(t, variable) // a run without servers is meant to be quick: it starts none here either
+	address(t, variable) // skip in a run without servers, which must stay fast
 	options := services.Options{Only: []string{name}, Private: true}
 	if name == "pgbouncer" {
 		options.Shared = "postgres"

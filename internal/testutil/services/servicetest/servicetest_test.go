@@ -36,7 +36,7 @@ func TestEachCallGetsItsOwnDatabase(t *testing.T) {
 }
 
 func TestDatabaseIsDroppedUnderOpenConnections(t *testing.T) {
-	servicetest.PostgresDSN(t) // skips the whole test, not the inner one alone, where there are no servers
+	servicetest.PostgresDSN(t) // without servers, skip the whole test and not only the subtest
 	var held *sql.DB
 	t.Run("inner", func(inner *testing.T) {
 		held = open(t, servicetest.PostgresDSN(inner))

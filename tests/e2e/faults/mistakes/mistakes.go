@@ -1,5 +1,5 @@
-// Package mistakes has consumers as they are written by people who have no inbox, or use it in the
-// wrong place. A checker that finds nothing wrong with them is broken.
+// Package mistakes provides deliberately incorrect consumers, modeled on common mistakes with an inbox. A working
+// checker must report a violation for each of them.
 package mistakes
 
 import (
@@ -13,11 +13,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
-// Handle does the work of a message in the transaction that ctx carries.
+// Handle processes a message in the transaction that ctx carries.
 type Handle func(ctx context.Context, msg *message.Message) error
 
-// RecordedBefore writes the inbox row first, in a transaction of its own: a fault after it loses the
-// effect.
+// RecordedBefore commits the inbox row in a separate transaction before the handler runs. A failure between the two
+// commits loses the effect.
 func RecordedBefore(store *inboxstore.Store, consumer string, handle Handle) message.NoPublishHandlerFunc {
 	return func(msg *message.Message) error {
 		outcome, err := record(store, consumer, msg, nil)
@@ -28,8 +28,8 @@ func RecordedBefore(store *inboxstore.Store, consumer string, handle Handle) mes
 	}
 }
 
-// RecordedAfter writes the inbox row last, in a transaction of its own: a fault before it doubles the
-// effect.
+// RecordedAfter commits the inbox row in a separate transaction after the handler runs. A failure between the two
+// commits duplicates the effect.
 func RecordedAfter(store *inboxstore.Store, consumer string, handle Handle) message.NoPublishHandlerFunc {
 	return func(msg *message.Message) error {
 		outcome, err := record(store, consumer, msg, errLooked)
@@ -47,8 +47,8 @@ func RecordedAfter(store *inboxstore.Store, consumer string, handle Handle) mess
 	}
 }
 
-// PublishedBeforeCommit is right but for a handle that publishes by itself: while the transaction is
-// open, so it may publish twice, and before, or without, what it speaks of.
+// PublishedBeforeCommit uses the inbox correctly, but is meant for a handler that publishes directly during the
+// transaction. The event may then be published twice, before the commit, or despite a rollback.
 func PublishedBeforeCommit(store *inboxstore.Store, consumer string, handle Handle) message.NoPublishHandlerFunc {
 	return func(msg *message.Message) error {
 		return store.UnitOfWork().Do(msg.Context(), func(ctx context.Context) error {
@@ -63,8 +63,7 @@ func PublishedBeforeCommit(store *inboxstore.Store, consumer string, handle Hand
 
 var errLooked = errors.New("only looking")
 
-// record writes the inbox row in a transaction of its own, which has nothing to do with the delivery,
-// unless end says to roll it back.
+// record writes the inbox row in a transaction that is independent of the delivery. It rolls back if end is not nil.
 func record(store *inboxstore.Store, consumer string, msg *message.Message, end error) (outcome inbox.Outcome, err error) {
 	err = store.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
 		outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: msg.UUID})
@@ -73,7 +72,7 @@ func record(store *inboxstore.Store, consumer string, msg *message.Message, end 
 	return outcome, err
 }
 
-// Forgetful is an inbox that says of a failed message that it is kept, and keeps nothing: acknowledged, it is lost.
+// Forgetful is an inbox that only pretends to store a failed message, so the message is acknowledged and lost.
 type Forgetful struct{ *inboxstore.Store }
 
 // Postpone does nothing.

@@ -29,14 +29,13 @@ func newSubscriber(url, consumer string, inFlight int, quorum bool, logger water
 	return rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: inFlight}, logger)
 }
 
-// queues are the consumers of the broker and their topics.
+// queues returns the topic of each consumer that has a broker queue.
 func queues(topics string) map[string]string {
 	placed := topics + ".placed"
 	return map[string]string{billing: placed, ledger: placed, tracking: placed, observer: placed, mailing: topics + ".charged"}
 }
 
-// declareQueues makes the queues before the first message is published: an exchange drops what no queue
-// is bound for.
+// declareQueues must run before the first publish, because an exchange drops messages if no queue is bound to it.
 func declareQueues(url, topics string, quorum bool) error {
 	for consumer, topic := range queues(topics) {
 		s, err := newSubscriber(url, consumer, 1, quorum, nil)
@@ -50,7 +49,7 @@ func declareQueues(url, topics string, quorum bool) error {
 	return nil
 }
 
-// waiting counts the messages in the queues that no consumer holds.
+// waiting counts the ready messages in the queues. It excludes unacknowledged deliveries.
 func waiting(url, topics string) (n int, err error) {
 	connection, err := amqp091.Dial(url)
 	if err != nil {
@@ -71,7 +70,7 @@ func waiting(url, topics string) (n int, err error) {
 	return n, nil
 }
 
-// observe calls see for every order that the broker gets, in its order.
+// observe calls see for every order that the broker receives, in arrival sequence.
 func observe(ctx context.Context, url, topics string, see func(id string)) (done func() error, err error) {
 	s, err := newSubscriber(url, observer, 1, false, nil)
 	if err != nil {

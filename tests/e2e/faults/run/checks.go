@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// consumers are those that must have one effect of every order. What the broker got is checked in the
-// same way: the first publication of an order is the observer's effect.
+// consumers must each have exactly one effect per order. The first publication of an order counts as the observer's
+// effect, so the same checks cover the broker.
 var consumers = []string{billing, ledger, mailing, shipping, tracking, observer}
 
 const (
@@ -17,10 +17,10 @@ const (
 	effectsInverted = "effects out of order"
 )
 
-// check is one promise: a query that yields consumer, order and details where it is broken.
+// check verifies one guarantee. Its query returns the consumer, the order and the details of each violation.
 type check struct {
 	violation string
-	always    bool // it holds at any time, not only when the system has drained
+	always    bool // the guarantee also holds before the system has drained
 	query     string
 }
 
@@ -64,13 +64,13 @@ func inversions(key string, consumers ...string) string {
 		) AS o WHERE n < earlier`
 }
 
-// violation is a promise that is broken for one order.
+// violation is a failed check for one order.
 type violation struct {
 	what, consumer, id, details string
 	story                       []event
 }
 
-// violations gives a few of each kind. While the system works only some promises can be checked.
+// violations returns up to 20 violations per check. Before the system has drained, it runs only the checks that always hold.
 func violations(ctx context.Context, db *sql.DB, checks []check, drained bool) (found []violation, err error) {
 	for _, c := range checks {
 		if !c.always && !drained {

@@ -20,12 +20,12 @@ import (
 
 // The consumers, one of each kind of handler.
 const (
-	billing  = "billing"  // handles an order in a transaction and answers by the outbox
+	billing  = "billing"  // handles an order in a transaction and replies through the outbox
 	ledger   = "ledger"   // handles orders in batches
-	mailing  = "mailing"  // handles the answers of billing
-	shipping = "shipping" // handles what its inbox has accepted, in the order of the keys
+	mailing  = "mailing"  // handles billing's replies
+	shipping = "shipping" // handles messages from the durable inbox, in order per key
 	tracking = "tracking" // handles ordering keys in parallel, as the single active consumer of its queue
-	observer = "observer" // only looks at what is published: see observe
+	observer = "observer" // only records published orders; see observe
 )
 
 const (
@@ -33,7 +33,7 @@ const (
 	inFlight = 8
 )
 
-// forward publishes the outbox of all the others.
+// forward publishes the messages that the other processes write to the outbox.
 func forward(ctx context.Context, s *stack, ready func()) error {
 	publisher, err := newPublisher(s.AMQPURL, s.logger)
 	if err != nil {
@@ -68,7 +68,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	r.AddMiddleware(s.observed)
 	subscribers := map[string]message.Subscriber{}
 	brokers := []string{billing, ledger, mailing, tracking}
-	share := 1 // messages in a transaction; the first process shares them, the second does not
+	share := 1 // messages per transaction; only the first process shares transactions
 	if s.Name == consumer+"-1" {
 		share = inFlight
 	}
@@ -76,7 +76,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	for _, consumer := range brokers {
 		window := inFlight
 		if consumer == ledger || share > 1 {
-			window *= 8 // the more there is the larger the batches are
+			window *= 8 // a larger prefetch count allows larger batches
 		}
 		if consumer == tracking && s.Quorum {
 			window = 2 * inFlight // a quorum queue keeps the order only if all replicas have the same prefetch count
@@ -109,7 +109,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	return r.Run(ctx)
 }
 
-// runByHand runs billing on Watermill's router, with a handler that keeps the inbox by itself.
+// runByHand runs billing on Watermill's router, with a handler that manages the inbox manually.
 func (s *stack) runByHand(ctx context.Context, others *router.Router, subscriber message.Subscriber) error {
 	r, err := message.NewRouter(message.RouterConfig{}, s.logger)
 	if err != nil {
@@ -168,7 +168,7 @@ func (s *stack) effect(ctx context.Context, consumer string, messages ...*messag
 
 var errMishap = errors.New("a handler fails now and then")
 
-// mishap is how handlers fail when their work is done.
+// mishap occasionally fails or panics. Handlers call it after writing their effects.
 func (*stack) mishap() error {
 	switch rand.IntN(100) {
 	case 0:
@@ -179,14 +179,14 @@ func (*stack) mishap() error {
 	return nil
 }
 
-// subscribing tells when it has begun. A process ends when the broker is away as it starts, and is at work
-// only after that.
+// subscribing reports each successful subscription. A process is ready only after subscribing, because it exits if the
+// broker is unavailable at startup.
 type subscribing struct {
 	*rabbitmq.Subscriber
 	began func()
 }
 
-// Subscribe is of Watermill's Subscriber.
+// Subscribe implements message.Subscriber.
 func (s subscribing) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	messages, err := s.Subscriber.Subscribe(ctx, topic)
 	if err == nil {
@@ -195,8 +195,8 @@ func (s subscribing) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return messages, err
 }
 
-// observed records deliveries. It takes its time before the transaction and after it, as a slow
-// middleware or network does, for faults to meet both moments.
+// observed records deliveries. Like a slow middleware or network, it adds delays before and after the transaction, so
+// that faults occur at both points.
 func (s *stack) observed(next message.HandlerFunc) message.HandlerFunc {
 	const slowest = 10 * time.Millisecond
 	return func(msg *message.Message) ([]*message.Message, error) {

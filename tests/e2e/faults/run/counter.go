@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// counter counts what has happened, by name and in the order of the first.
+// counter counts events by name. It lists the names in order of first occurrence.
 type counter struct {
 	mu     sync.Mutex
 	names  []string
@@ -41,7 +41,7 @@ func (c *counter) String() string {
 	return text.String()
 }
 
-// count adds what the processes have done.
+// count adds the totals of orders and messages to c.
 func (s *site) count(ctx context.Context, c *counter) error {
 	var orders, effects int
 	err := s.db.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM orders), (SELECT count(*) FROM effects WHERE consumer <> '`+observer+`')`).Scan(&orders, &effects)

@@ -20,14 +20,14 @@ const (
 	kafkaService = "service"
 )
 
-// Two of each role work, so that what one leaves behind meets another one that goes on.
+// Each role has two processes, so that one keeps running and encounters the unfinished work of the other.
 const perRole = 2
 
-// statementTimeout is that of all processes.
+// statementTimeout applies to all processes.
 const statementTimeout = 1500 * time.Millisecond
 
-// enlist makes the processes, and a proxy on each of their ways to the servers. The second of each role has
-// a pool of two connections and, if it is a producer, a wrong clock.
+// enlist prepares the processes, each with its own proxies to the database and the broker. The second process of each
+// role has a pool of two connections and, if it is a producer, a skewed clock.
 func (s *site) enlist(ctx context.Context, dsn string, common assignment) (err error) {
 	for _, role := range []string{producer, forwarder, consumer} {
 		for i := range perRole {
@@ -57,14 +57,14 @@ func (s *site) enlist(ctx context.Context, dsn string, common assignment) (err e
 	return nil
 }
 
-// start starts the processes of some roles.
+// start starts the processes with the given roles.
 func (s *site) start(roles ...string) {
 	for _, m := range s.of(roles) {
 		m.start()
 	}
 }
 
-// finish lets the processes of some roles finish what they have begun.
+// finish gracefully stops the processes with the given roles.
 func (s *site) finish(ctx context.Context, roles ...string) error {
 	members := s.of(roles)
 	failures := make([]error, len(members))

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// patience is how long nothing may move, on a busy machine, before what is missing counts as lost.
+// patience is the time without progress after which missing messages count as lost. It allows for a busy machine.
 const patience = 3 * time.Minute
 
-// work is what is left to do, and what is done.
+// work counts the pending messages and the committed effects.
 type work struct {
 	outbox, inbox, queues int
 	effects               int
@@ -29,9 +29,8 @@ func (s *site) work(ctx context.Context) (w work, err error) {
 	return w, err
 }
 
-// drain waits until everything is done that was begun, or nothing moves any more. What was delivered and
-// not acknowledged cannot be seen from outside while processes have it, so they are stopped and what they
-// give back is looked at; it is work too. When nothing moves any more, that is a violation.
+// drain waits until all messages are processed, and reports a violation if progress stops. Unacknowledged deliveries
+// are invisible while a process holds them, so drain stops the processes and checks for requeued messages.
 func (s *site) drain(ctx context.Context, roles ...string) ([]violation, error) {
 	last, moved := work{}, time.Now()
 	for {
@@ -40,7 +39,7 @@ func (s *site) drain(ctx context.Context, roles ...string) ([]violation, error) 
 		}
 		if time.Since(moved) > patience {
 			for _, m := range s.members {
-				m.signal(syscall.SIGQUIT) // it prints where it hangs
+				m.signal(syscall.SIGQUIT) // dumps the goroutine stacks
 			}
 			return []violation{{what: "not drained", details: fmt.Sprintf("%+v", last)}}, nil
 		}
@@ -54,8 +53,7 @@ func (s *site) drain(ctx context.Context, roles ...string) ([]violation, error) 
 	}
 }
 
-// settle waits until nothing is left to do and nothing has happened for a while, or nothing has moved for
-// very long.
+// settle waits until no work is left and the history has stopped growing, or until progress has stalled for patience.
 func (s *site) settle(ctx context.Context, last *work, moved *time.Time) error {
 	const still = time.Second
 	size, since := int64(0), time.Now()

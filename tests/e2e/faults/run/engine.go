@@ -10,29 +10,29 @@ import (
 	"strconv"
 	"strings"
 
-	_ "github.com/go-sql-driver/mysql" // the driver of MariaDB
-	_ "github.com/lib/pq"              // that of Postgres
+	_ "github.com/go-sql-driver/mysql" // MariaDB driver
+	_ "github.com/lib/pq"              // Postgres driver
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
-// engine is a database on which a trial can take place. Its name is that of package services.
+// engine is a database system on which a trial can run. Engines use the server names of package services.
 type engine struct {
 	dialect dialect.Dialect
 	open    func(dsn string) (*sql.DB, error)
 	schema  []string // the application's tables
-	orderID string   // of a message that the library keeps
-	// insertOrder steps over an order that is there.
+	orderID string   // SQL expression for the order ID of a stored message
+	// insertOrder inserts an order, and does nothing if it already exists.
 	insertOrder string
-	// database leads to another database on the server.
+	// database returns the DSN of the named database on the server.
 	database func(server, name string) string
-	// member gives a process a way of its own to the database, on which its sessions can be told from others.
+	// member returns a proxy and a DSN for one process. The DSN makes the process's sessions identifiable.
 	member func(ctx context.Context, db *sql.DB, dsn, name string) (p *proxy.Proxy, through string, err error)
-	// endSessions ends those of a process.
+	// endSessions terminates the database sessions of a process.
 	endSessions func(ctx context.Context, s *site, name string) error
-	// lockEffects keeps everybody from writing effects for so many seconds.
+	// lockEffects blocks all writes to the effects table for the given time.
 	lockEffects func(ctx context.Context, s *site, seconds float64) error
 }
 
@@ -48,7 +48,7 @@ var engines = map[string]engine{
 		database: func(server, name string) string {
 			address, err := url.Parse(server)
 			if err != nil {
-				return server // package services has made it
+				return server // unreachable: package services builds a valid URL
 			}
 			address.Path = "/" + name
 			return address.String()
@@ -94,7 +94,7 @@ var engines = map[string]engine{
 			if err != nil {
 				return nil, "", err
 			}
-			seconds := int(statementTimeout.Seconds()) // the servers know whole ones
+			seconds := int(statementTimeout.Seconds()) // lock_wait_timeout accepts only whole seconds
 			return p, fmt.Sprintf("%s@tcp(%s)%s&lock_wait_timeout=%d", name, p.Address(), found[2], seconds), nil
 		},
 		endSessions: func(ctx context.Context, s *site, name string) error {
@@ -105,10 +105,10 @@ var engines = map[string]engine{
 				return scan(&id)
 			})
 			if err != nil {
-				return nil // the server is away, and with it the sessions
+				return nil // the server is down, so it has no sessions
 			}
 			for _, id := range ids {
-				_, _ = s.db.ExecContext(ctx, `KILL `+id) // it may have ended by itself
+				_, _ = s.db.ExecContext(ctx, `KILL `+id) // the session may have ended already
 			}
 			return nil
 		},
@@ -116,12 +116,12 @@ var engines = map[string]engine{
 			ctx = context.WithoutCancel(ctx)
 			conn, err := s.db.Conn(ctx)
 			if err != nil {
-				return nil // the server is away, which is worse
+				return nil // the server is down, which also blocks writes
 			}
 			defer func() { _ = conn.Close() }()
 			for _, statement := range []string{`LOCK TABLES effects READ`, fmt.Sprintf(`DO SLEEP(%f)`, seconds), `UNLOCK TABLES`} {
 				if _, err := conn.ExecContext(ctx, statement); err != nil {
-					return nil // the same
+					return nil // the server is down
 				}
 			}
 			return nil
@@ -131,7 +131,7 @@ var engines = map[string]engine{
 
 var placeholder = regexp.MustCompile(`\$[0-9]+`)
 
-// sql writes a statement of the application, whose arguments come in order, for this engine.
+// sql converts a statement's placeholders for this engine. They must appear in argument order.
 func (e engine) sql(statement string) string {
 	if e.dialect.Name == dialect.MySQL.Name {
 		return placeholder.ReplaceAllLiteralString(statement, "?")
@@ -139,7 +139,7 @@ func (e engine) sql(statement string) string {
 	return statement
 }
 
-// list is a list of texts in SQL: names and ids of this program's own, or texts of a message that is none.
+// list formats texts as an SQL list. It strips quotes and backslashes, which only a malformed message can contain.
 func list(texts []string) string {
 	quoted := make([]string, len(texts))
 	for i, text := range texts {

@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
-// The checks find the same on each database, and its disk can be full.
+// The checks find the same violations on each database, and the simulated full disk works on each.
 func TestChecksOnEveryDatabase(t *testing.T) {
 	for name, dsn := range map[string]string{
 		defaultEngine: servicetest.PostgresDSN(t), "mariadb": servicetest.MySQLDSN(t) + "?parseTime=true&sql_mode=%27ANSI_QUOTES%27",

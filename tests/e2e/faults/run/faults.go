@@ -11,12 +11,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 )
 
-// faultKind is one way in which the world breaks. It begins, lasts and ends within do, which draws what it
-// decides before anything takes time, so that the seed alone decides it.
+// faultKind is one type of failure. Its do function injects the failure, waits, and repairs it. The function draws all
+// random values before it blocks, so that they depend only on the seed.
 type faultKind struct {
 	name string
 	do   func(ctx context.Context, h *hand) error
-	long bool // only the first hand does it, or little else would happen
+	long bool // injected only by the first hand, to leave time for other faults
 }
 
 var faultKinds = []faultKind{
@@ -36,7 +36,7 @@ var faultKinds = []faultKind{
 		}, (*proxy.Proxy).Heal)
 	}},
 	{name: "connections half-open", do: func(ctx context.Context, h *hand) error {
-		stream := []string{"upstream", "downstream"}[h.IntN(2)] // one side still hears the other
+		stream := []string{"upstream", "downstream"}[h.IntN(2)] // the other direction keeps working
 		return h.disturb(ctx, 3*lease, func(p *proxy.Proxy) {
 			_ = p.Hurt("timeout", stream, map[string]any{"timeout": 0})
 		}, (*proxy.Proxy).Heal)
@@ -57,7 +57,7 @@ var faultKinds = []faultKind{
 	}},
 	{name: "RabbitMQ restarts", do: func(ctx context.Context, h *hand) error {
 		crash, began := h.IntN(2) == 0, time.Now()
-		defer func() { pause(ctx, time.Since(began)) }() // it is up for as long as it was away, however slow the machine
+		defer func() { pause(ctx, time.Since(began)) }() // stay up for as long as the outage lasted, even on a slow machine
 		defer h.everybody(&h.rabbitmq.Mutex)()
 		end := h.rabbitmq.Stop
 		if crash {
@@ -84,16 +84,15 @@ var faultKinds = []faultKind{
 	}},
 }
 
-// hand injects one fault after the other. Two hands make faults overlap.
+// hand injects faults sequentially. A trial runs two hands, so that faults overlap.
 type hand struct {
 	*site
 	*rand.Rand
 	first bool
-	kind  string // the fault that it is at
+	kind  string // name of the current fault
 }
 
-// inject breaks things until ctx ends: every kind once in an order that the seed decides, then again in
-// another.
+// inject injects faults until ctx is canceled. Each pass runs every kind once, in a new order derived from the seed.
 func (h *hand) inject(ctx context.Context, count *counter) error {
 	for {
 		for _, i := range h.Perm(len(faultKinds)) {
@@ -114,10 +113,11 @@ func (h *hand) inject(ctx context.Context, count *counter) error {
 	}
 }
 
-// note records what happens to a process, or to all.
+// note records a fault event for the named process, or for all processes if whom is empty.
 func (h *hand) note(whom, what string) { h.history.add(fault, h.kind+": "+what, whom) }
 
-// everybody begins a fault that all processes feel, as the only one of its kind, and returns what ends it.
+// everybody records the start of a fault that affects all processes, and returns a function that records its end. The
+// mutex prevents faults of the same kind from overlapping.
 func (h *hand) everybody(only *sync.Mutex) (end func()) {
 	only.Lock()
 	h.note("", "begins")
@@ -138,7 +138,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// hurt lets the fault have a process for a time.
+// hurt applies a fault to a random process for a random duration.
 func (h *hand) hurt(ctx context.Context, most time.Duration, begin, end func(*member)) error {
 	m, lasts := h.members[h.IntN(len(h.members))], h.draw(most)
 	m.target.Lock()
@@ -151,7 +151,7 @@ func (h *hand) hurt(ctx context.Context, most time.Duration, begin, end func(*me
 	return nil
 }
 
-// disturb lets the fault have the way from a process to one of the servers for a time.
+// disturb applies a fault to a random process's database or broker connections for a random duration.
 func (h *hand) disturb(ctx context.Context, most time.Duration, begin, end func(*proxy.Proxy)) error {
 	way := func(m *member) *proxy.Proxy { return m.toDatabase }
 	if h.IntN(2) == 0 {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// history is a file to which all processes append a line for each event. A line is written at once, so it
-// outlives a process that is killed the moment after.
+// history is a file to which all processes append one line per event. Writes are unbuffered, so killing a
+// process loses no events.
 type history struct {
 	file    *os.File
 	process string
@@ -20,25 +20,25 @@ func openHistory(path, process string) (*history, error) {
 	return &history{file, process}, err
 }
 
-// The events of an order, beside its commit and its effects, which the database knows.
+// The event types in the history. An order's commit and effects are recorded in the database instead.
 const (
-	published = "published" // seen by the one queue that only the history reads
+	published = "published" // received from the observer's queue
 	delivered = "delivered"
-	handled   = "handled" // and acknowledged, or skipped
+	handled   = "handled" // handled or skipped, and about to be acknowledged
 	failed    = "failed"
 	fault     = "fault"
 )
 
 type event struct {
 	at                         time.Time
-	process, what, subject, id string // subject and id: the consumer and the order; of a fault, what it is and the process
+	process, what, subject, id string // subject and id are the consumer and the order, or a fault's description and target process
 }
 
 func (h *history) add(what, subject, id string) {
 	_, _ = fmt.Fprintf(h.file, "%d\t%s\t%s\t%s\t%s\n", time.Now().UnixMicro(), h.process, what, subject, id)
 }
 
-// size grows while anything happens.
+// size returns the size of the file, which grows with every event.
 func (h *history) size() int64 {
 	info, err := h.file.Stat()
 	if err != nil {

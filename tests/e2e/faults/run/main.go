@@ -1,7 +1,7 @@
-// Command run proves that effects are single, ordered and complete while everything around them breaks.
+// Command run injects faults and checks that no effect is duplicated, reordered or lost.
 //
-// It starts a private Postgres, or MariaDB, and RabbitMQ, and itself as producers, forwarders and consumers: real
-// processes that place orders and handle them by every kind of handler. A seed chooses the faults: killed
+// It starts a private RabbitMQ and Postgres or MariaDB, and runs itself as producer, forwarder and consumer
+// processes, which place orders and handle them with every kind of handler. A seed chooses the faults: killed
 // and frozen processes, servers that crash, connections that are cut, slow or half-open, a full disk and
 // more. Meanwhile a history is recorded. At the end the faults stop, the system drains, and the history is
 // checked: see checks.go. A violation is printed with the seed and the shortest history that shows it.
@@ -9,7 +9,7 @@
 // With -broker kafka it runs on Postgres and Kafka instead: see kafka_trial.go. With -cluster it also starts
 // three Apache Kafka nodes, and kills and freezes them: see kafka_nodes.go.
 //
-// With -broken the program is wrong in one way, which the checks must find: see variants.go.
+// With -broken the program has one deliberate bug, which the checks must find: see variants.go.
 package main
 
 import (
@@ -29,7 +29,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/kafkatest"
 )
 
-// The exit status: a violation is 1, so that a broken variant must end with it.
+// Exit codes. A broken variant must exit with statusViolation, which is distinct from a failure of the run itself.
 const (
 	statusOK = iota
 	statusViolation

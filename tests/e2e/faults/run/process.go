@@ -16,24 +16,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 )
 
-// member is one process of the crew. One that is killed, or that ends because a server is away as it
-// starts, is started again.
+// member is a supervised child process. It is restarted if it is killed, or if it exits because a server is
+// unavailable at startup.
 type member struct {
 	role                 string
 	given                assignment
-	log                  string // path of the file that takes what it prints
+	log                  string // path of the process's log file
 	toDatabase, toBroker *proxy.Proxy
 
-	target sync.Mutex // held by the fault that has it
+	target sync.Mutex // held while a fault targets this process
 
 	mu      sync.Mutex
-	program string // "" is this one
+	program string // path of the executable; empty means the current one
 	cmd     *exec.Cmd
 	stdin   io.Closer
 	killed  bool
 	ending  bool
 	stopped chan struct{}
-	failure error // of a process that ended by itself while it was at work
+	failure error // set if the process exits unexpectedly after startup
 }
 
 // start keeps the process running until finish.
@@ -44,12 +44,12 @@ func (m *member) start() {
 	go func() {
 		defer close(m.stopped)
 		for m.once() {
-			time.Sleep(100 * time.Millisecond) // as service managers do
+			time.Sleep(100 * time.Millisecond) // restart delay, as in a service manager
 		}
 	}()
 }
 
-// once runs the process to its end and reports whether it is to be started again.
+// once runs the process until it exits, and reports whether to restart it.
 func (m *member) once() bool {
 	log, err := os.OpenFile(m.log, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -80,8 +80,8 @@ func (m *member) once() bool {
 	if err != nil {
 		return m.failed(err)
 	}
-	_ = json.NewEncoder(stdin).Encode(m.given) // one that dies early leaves a broken pipe
-	atWork, _ := io.ReadAll(stdout)            // nothing where the process ends before it is at work
+	_ = json.NewEncoder(stdin).Encode(m.given) // fails with a broken pipe if the process dies early
+	atWork, _ := io.ReadAll(stdout)            // empty if the process exits before it is ready
 	err = cmd.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -109,7 +109,7 @@ func (m *member) pid() int {
 	return m.cmd.Process.Pid
 }
 
-// signal sends a signal to the process, if there is one at the moment.
+// signal sends s to the process if it is running.
 func (m *member) signal(s syscall.Signal) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -119,8 +119,8 @@ func (m *member) signal(s syscall.Signal) {
 	}
 }
 
-// finish asks the process to come to its end, waits for that, and returns what has gone wrong since the
-// last time. One that does not end is asked where it hangs.
+// finish stops the process gracefully and returns any failure since the previous call. A process that hangs receives
+// SIGQUIT, which dumps its goroutine stacks.
 func (m *member) finish(ctx context.Context) error {
 	m.mu.Lock()
 	m.ending = true

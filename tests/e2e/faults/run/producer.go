@@ -19,23 +19,23 @@ import (
 )
 
 const (
-	keys = 4                     // of a producer, each of which has orders in sequence
-	pace = 60 * time.Millisecond // between two orders of a key, on average
+	keys = 4                     // ordering keys per producer
+	pace = 60 * time.Millisecond // mean interval between two orders of a key
 )
 
-// order is what the messages carry.
+// order is the message payload.
 type order struct {
-	ID string `json:"id"` // begins with key and number, for whoever reads a history
+	ID string `json:"id"` // starts with the key and sequence number, to make histories readable
 	// Failures is the number of attempts that fail in each Kafka consumer.
 	Failures int `json:"failures,omitempty"`
 }
 
 func orderOf(msg *message.Message) (o order) {
-	_ = json.Unmarshal(msg.Payload, &o) // a message without an order is one that nobody has committed
+	_ = json.Unmarshal(msg.Payload, &o) // the checks report a malformed message as an uncommitted order
 	return o
 }
 
-// produce places orders, key by key in sequence, and goes on where the process before it has stopped.
+// produce places orders sequentially for each key. After a restart, it continues from the last committed order.
 func produce(ctx context.Context, s *stack, ready func()) error {
 	publisher := s.outbox.Publisher()
 	if s.publishes {
@@ -59,7 +59,7 @@ func produce(ctx context.Context, s *stack, ready func()) error {
 				if err == nil {
 					n++
 				}
-				select { // a failed order is tried again, under another id
+				select { // a failed order is retried with a new ID
 				case <-time.After(rand.N(2 * pace)):
 				case <-ctx.Done():
 				}
@@ -70,7 +70,7 @@ func produce(ctx context.Context, s *stack, ready func()) error {
 	return nil
 }
 
-// next finds the first number of a key when the process begins.
+// next loads a key's next sequence number into n at startup.
 func (s *stack) next(ctx context.Context, key string, n *int) error {
 	if *n > 0 {
 		return nil
@@ -80,8 +80,8 @@ func (s *stack) next(ctx context.Context, key string, n *int) error {
 
 var errChangedMind = errors.New("the customer has changed their mind")
 
-// place stores an order and announces it, to the broker by way of the outbox, and to the shipping's inbox
-// at once. One whose commit was answered by silence is tried again, and known or not.
+// place stores an order and, in the same transaction, enqueues it in the outbox and in shipping's inbox. It does
+// nothing if the order exists, so a commit with an unknown outcome can be retried.
 func (s *stack) place(ctx context.Context, publisher message.Publisher, key string, n int) error {
 	return s.work.Do(ctx, func(ctx context.Context) error {
 		tx, err := uow.Tx[*sql.Tx](ctx)

@@ -20,25 +20,25 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// roleVariable makes this program one of its own processes.
+// roleVariable makes this program run as a child process with the given role.
 const roleVariable = "WATERMILL_INBOX_FAULTS_ROLE"
 
-// assignment is what a process is told, on its standard input.
+// assignment is the configuration that a child process reads from its standard input.
 type assignment struct {
 	Name, DSN, AMQPURL, Topics, History, Broken string
-	Pool                                        int           // connections to the database
-	Clock                                       time.Duration // by which the process's clock is wrong
-	Database                                    string        // of engines; "" is Postgres
+	Pool                                        int           // maximum number of database connections
+	Clock                                       time.Duration // clock skew
+	Database                                    string        // key of engines; empty means Postgres
 	Quorum                                      bool          // the queue of the consumer tracking is a quorum queue
 	Kafka                                       kafkaAssignment
 }
 
-// roles are what a process may be. Each works until ctx ends, and calls ready when it has begun.
+// roles maps each role to its main function, which calls ready after startup and runs until ctx is canceled.
 var roles = map[string]func(ctx context.Context, s *stack, ready func()) error{
 	producer: produce, forwarder: forward, consumer: consume, kafkaService: serveKafka,
 }
 
-// stack is what every role works with.
+// stack holds the dependencies that every role uses.
 type stack struct {
 	assignment
 	variant
@@ -71,10 +71,10 @@ func newStack(given assignment, stderr io.Writer) (*stack, error) {
 	return s, err
 }
 
-// runRole works until the standard input ends, which it does when the parent says so and also when the
-// parent dies. When it is at work it says so on the standard output, and closes that.
+// runRole runs a role until stdin reaches EOF, which happens when the parent closes it or dies. It signals readiness
+// by writing to stdout and closing it.
 func runRole(role string, stdin io.Reader, stdout io.WriteCloser, stderr io.Writer) int {
-	signal.Ignore(os.Interrupt) // the parent gets it too
+	signal.Ignore(os.Interrupt) // the parent handles Ctrl-C
 	var given assignment
 	if err := json.NewDecoder(stdin).Decode(&given); err != nil {
 		_, _ = fmt.Fprintln(stderr, err)

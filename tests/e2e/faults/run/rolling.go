@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-// roll is a rolling deployment and its way back in place of random faults. before is this program as an earlier
-// release has it. Every process that changes is killed, in the middle of whatever it does.
+// roll performs a rolling deployment and a rollback instead of injecting random faults. t.before is this program built
+// from an earlier release. Each replaced process is killed without a graceful shutdown.
 func (t trial) roll(ctx context.Context, place *site) error {
 	if _, err := place.db.ExecContext(ctx, handoverSchema); err != nil {
 		return err
@@ -65,7 +65,7 @@ func (t trial) printTotals(ctx context.Context, place *site) error {
 	return nil
 }
 
-// run makes the first or the second process of each role one of another program.
+// run restarts the selected processes of each role (0, 1 or both) with the given executable.
 func (s *site) run(program string, which ...int) error {
 	for i, m := range s.members {
 		for _, w := range which {

@@ -12,16 +12,16 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The program starts itself in other roles, and here the program is the test.
+	// The program runs itself as its child processes, so the test binary must support their roles.
 	if os.Getenv(roleVariable) != "" {
 		main()
 	}
 	servicetest.VerifyTestMain(m)
 }
 
-// A3, A8, A19, B4, B15, C5, C7: whatever breaks, every committed order has one effect of each consumer, in order
-// where that is promised, and nothing is left behind. `make faults` does the same for longer, and has more
-// programs that are wrong: checks that find nothing in those would prove nothing.
+// A3, A8, A19, B4, B15, C5, C7: despite faults, every committed order has exactly one effect per consumer, ordering
+// guarantees hold, and no message is left behind. A broken variant shows that the checks can fail. `make faults` runs
+// longer and has more broken variants.
 func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {
 	t.Parallel()
 	postgres, rabbitmq := servicetest.PrivatePostgres(t), servicetest.PrivateRabbitMQ(t)

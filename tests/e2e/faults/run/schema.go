@@ -8,10 +8,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-// The application's tables. An order is known by its key and number, and every attempt to place it has an
-// id of its own, so that the effect of one that was rolled back is told from the effect of the order.
-// effects has no unique constraint: whatever happens twice stands there twice. disk makes every write
-// fail with the error of a full disk while its flag is set.
+// postgresSchema creates the application's tables. An order is identified by its key and number. Each attempt to place
+// it has a new ID, which distinguishes the effects of rolled-back attempts. The effects table has no unique
+// constraint, so duplicates are visible. While disk.is_full is set, writes fail with a disk-full error.
 const postgresSchema = `
 CREATE TABLE orders (
 	key text NOT NULL, n int NOT NULL, id text NOT NULL UNIQUE,
@@ -36,7 +35,7 @@ CREATE TRIGGER disk BEFORE INSERT OR UPDATE ON inbox_stored EXECUTE FUNCTION wri
 CREATE TRIGGER disk BEFORE INSERT OR UPDATE ON outbox_messages EXECUTE FUNCTION write_to_disk();
 `
 
-// mysqlSchema is the same for MariaDB, where a trigger is for each row, and for one kind of statement.
+// mysqlSchema is postgresSchema for MariaDB, whose triggers are row-level and cover one statement type each.
 var mysqlSchema = append([]string{
 	`CREATE TABLE orders (
 		"key" varchar(100) NOT NULL, n int NOT NULL, id varchar(200) NOT NULL,

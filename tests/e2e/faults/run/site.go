@@ -15,32 +15,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
-// site is where a trial takes place: a database and queues of its own on two servers that it may break.
+// site is the environment of a trial: a separate database and queues, on two servers that the trial may break.
 type site struct {
 	engine
 	database, rabbitmq *server
-	db                 *sql.DB // past all proxies
-	topics             string  // what their names begin with
+	db                 *sql.DB // bypasses the proxies
+	topics             string  // prefix of the topic names
 	checks             []check
 	waiting            func(context.Context) (int, error) // counts the messages in the broker
 	history            *history
 	members            []*member
-	disk, table        sync.Mutex // held by the fault that has them
+	disk, table        sync.Mutex // held during a disk-full or table-lock fault
 
 	mu        sync.Mutex
-	published []string // orders, as the broker got them for the first time
+	published []string // order IDs, sorted by first arrival at the broker
 	seen      map[string]bool
 
 	leaving []func() error
 }
 
-// server is one that two hands may want to break at the same time.
+// server adds a mutex, so that only one fault at a time stops the server.
 type server struct {
 	*services.Server
 	sync.Mutex
 }
 
-// start starts the server again, whatever ctx says. A busy machine may need more than one try.
+// start restarts the server, even if ctx is canceled. It retries, because startup can fail on a busy machine.
 func (s *server) start(ctx context.Context) (err error) {
 	for range 5 {
 		if err = s.Start(context.WithoutCancel(ctx)); err == nil {
@@ -62,7 +62,7 @@ func newDatabaseSite(ctx context.Context, t trial) (s *site, dsn string, err err
 	return s, dsn, err
 }
 
-// newSite prepares everything but the processes. The caller leaves it, also when it fails.
+// newSite prepares a site without starting its processes. The caller must call leave, even after an error.
 func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
 	s, address, err := newDatabaseSite(ctx, t)
 	if err != nil {
@@ -74,7 +74,7 @@ func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
 	if err := declareQueues(t.rabbitmq.URL, s.topics, common.Quorum); err != nil {
 		return s, err
 	}
-	// RabbitMQ answers a moment before new queues are in its log on disk, and it will crash.
+	// RabbitMQ confirms new queues before writing them to disk. Flush its log, so that they survive a crash.
 	if _, err := t.rabbitmq.Ctl(ctx, "eval", "mnesia:sync_log()."); err != nil {
 		return s, err
 	}
@@ -103,7 +103,7 @@ func (s *site) createDatabase(ctx context.Context) (dsn string, err error) {
 	return dsn, createTables(ctx, s.db, s.engine)
 }
 
-// leave releases what newSite took. Database and queues go with their servers.
+// leave releases the site's resources. The database and the queues are deleted with their servers.
 func (s *site) leave() (err error) {
 	for i := len(s.leaving) - 1; i >= 0; i-- {
 		err = errors.Join(err, s.leaving[i]())
@@ -111,7 +111,7 @@ func (s *site) leave() (err error) {
 	return err
 }
 
-// see records what the broker got.
+// see records an order that the broker received.
 func (s *site) see(id string) {
 	s.history.add(published, "", id)
 	s.mu.Lock()
@@ -121,7 +121,7 @@ func (s *site) see(id string) {
 	}
 }
 
-// violations gives a few of each kind; see checks.
+// violations stores the observer's effects and runs all checks.
 func (s *site) violations(ctx context.Context) ([]violation, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +138,7 @@ func (s *site) violations(ctx context.Context) ([]violation, error) {
 	return violations(ctx, s.db, s.checks, true)
 }
 
-// await waits until so many orders are committed, or ctx ends. The database may be away.
+// await waits until the given number of orders is committed or ctx is canceled. It tolerates database outages.
 func (s *site) await(ctx context.Context, orders int) error {
 	n := 0
 	for end := time.Now().Add(patience); ctx.Err() == nil; pause(ctx, 100*time.Millisecond) {
@@ -152,7 +152,7 @@ func (s *site) await(ctx context.Context, orders int) error {
 	return nil
 }
 
-// execute runs a statement as often as it takes: the database may be away.
+// execute retries a statement until it succeeds or patience expires, because the database may be unavailable.
 func (s *site) execute(ctx context.Context, statement string) (err error) {
 	ctx = context.WithoutCancel(ctx)
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// tell finds out what happened to the orders of violations, and puts the shortest story first.
+// tell attaches the order's history to each violation, and sorts the violations by history length, shortest first.
 func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error {
 	stories := map[string][]event{}
 	var ids []string
@@ -43,8 +43,8 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 	return err
 }
 
-// choose keeps the events that concern the violation: those of its consumer, where it has one, and the
-// faults in their time that its processes felt.
+// choose selects the events that are relevant to the violation: those of its consumer, if it has one, and the faults
+// that affected the same processes during that period.
 func (v *violation) choose(story, faults []event) {
 	byTime := func(a, b event) int { return a.at.Compare(b.at) }
 	slices.SortFunc(story, byTime)

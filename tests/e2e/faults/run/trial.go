@@ -16,14 +16,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-// trial is one run: a time with faults, the drain, and the checks.
+// trial is one run, which injects faults, drains the system and checks the result.
 type trial struct {
 	seed               uint64
 	lasts              time.Duration
-	broken             string // of variants
-	before             string // this program as an earlier release has it, for a rolling deployment
+	broken             string // key of variants
+	before             string // this program built from an earlier release, for a rolling deployment
 	database, rabbitmq *services.Server
-	dir                string // for the history and what the processes print
+	dir                string // directory for the history and the process logs
 	out                io.Writer
 
 	kafka    bool  // use Kafka instead of RabbitMQ
@@ -36,7 +36,7 @@ type trial struct {
 // random returns one of the seed's independent sequences.
 func (t trial) random(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(t.seed, stream)) }
 
-// run prints what has happened, and gives the exit status.
+// run runs the trial, prints its result and returns the exit code.
 func (t trial) run(ctx context.Context) int {
 	count, try := newCounter(), t.try
 	if t.kafka {
@@ -98,11 +98,11 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 	return found, errors.Join(place.count(ctx, count), tell(ctx, place.db, place.history, found))
 }
 
-// enough is how many orders show what handlers do that fail now and then.
+// enough is the minimum number of orders needed to exercise the handlers' occasional failures.
 const enough = 300
 
-// disturb injects faults for a time, and until there are enough orders: the processes of a busy machine may hardly have
-// begun when the time is over. It ends early when a promise is broken.
+// disturb injects faults for t.lasts and then until there are enough orders, because processes start slowly on a busy
+// machine. It returns early if it finds a violation.
 func (t trial) disturb(ctx context.Context, place *site, count *counter) (found []violation, err error) {
 	timed, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -122,7 +122,7 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 	group.Go(func() error {
 		for len(found) == 0 && timed.Err() == nil {
 			pause(timed, 5*time.Second)
-			found, _ = violations(timed, place.db, place.checks, false) // the database may be away just now
+			found, _ = violations(timed, place.db, place.checks, false) // the database may be unavailable
 		}
 		cancel()
 		return nil
@@ -131,7 +131,7 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 	return found, errors.Join(err, ctx.Err())
 }
 
-// shortest are the first of each kind and consumer.
+// shortest returns the first violation of each kind and consumer. The input is sorted by history length.
 func shortest(found []violation) (first []violation) {
 	for _, v := range found {
 		if !slices.ContainsFunc(first, func(f violation) bool { return f.what == v.what && f.consumer == v.consumer }) {

@@ -15,14 +15,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/faults/mistakes"
 )
 
-// variant is one way in which the program is wrong. The zero value is the program as it should be.
+// variant is a deliberate bug in the program. The zero value is the correct program.
 type variant struct {
 	inboxOff bool
-	// byHand keeps the inbox of the consumer billing.
+	// byHand replaces the inbox handling of the billing consumer.
 	byHand func(*inboxstore.Store, string, mistakes.Handle) message.NoPublishHandlerFunc
-	// publishes an order by itself and not by the outbox, before the commit.
+	// publishes makes the producer bypass the outbox and publish an order before the commit.
 	publishes bool
-	// noReceipt lets a process mark an accepted message as handled that has lost it to another one.
+	// noReceipt lets a process mark an accepted message as handled after losing its lease to another process.
 	noReceipt bool
 	// noOrderingKey lets the consumer tracking, or the Kafka consumers, handle the messages of a key in parallel.
 	noOrderingKey bool
@@ -68,7 +68,7 @@ func (s *stack) newRouter(cfg router.Config) (*router.Router, error) {
 	return router.New(cfg, s.logger)
 }
 
-// breaks gives the dialect with or without the check of the receipt.
+// breaks returns d, with the lease token check removed if v.noReceipt is set.
 func (v variant) breaks(d dialect.Dialect) (dialect.Dialect, error) {
 	if !v.noReceipt {
 		return d, nil

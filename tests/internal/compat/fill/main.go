@@ -1,5 +1,5 @@
-// Command fill fills an empty database with messages in every state, through the library's API, and prints it as SQL. Run
-// at the commit of a release it makes the files in tests/compat/testdata, which every later release has to open.
+// Command fill fills an empty database with messages in every state, through the library's API, and prints it as SQL.
+// Run it at a release commit to generate the files in tests/compat/testdata, which every later release must open.
 // Each directory there is named after the release that filled it; see docs/formats.md#storage-formats.
 //
 //	go run ./tests/internal/compat/fill sqlite > schema-1.sqlite.sql
@@ -150,8 +150,8 @@ func envelope(topic, id, key string, due time.Time) outboxstore.Envelope {
 	}
 }
 
-// inbox leaves messages that are handled, with and without an idempotency key, one whose lease was left by a process that is
-// gone, one that has failed, and a dead one.
+// inbox stores handled messages with and without an idempotency key, a message with an abandoned lease, a failed
+// message and a dead message.
 func (f filling) inbox() error {
 	begin := func(key inbox.Key) error {
 		return f.work.Do(f.ctx, func(ctx context.Context) error {
@@ -177,7 +177,7 @@ func (f filling) inbox() error {
 		}))
 }
 
-// stored leaves accepted messages that are handled, leased by a process that is gone, due, delayed, and in order.
+// stored creates accepted messages of each kind: handled, with an abandoned lease, due, delayed and ordered.
 func (f filling) stored() error {
 	accept := func(ids ...string) error {
 		for _, id := range ids {
@@ -217,7 +217,7 @@ func (f filling) stored() error {
 	return errors.Join(err, accept("accepted", "accepted, delayed", "accepted in order 1", "accepted in order 2", "accepted in order 3"))
 }
 
-// outbox leaves rows that are published, dead, leased by a process that is gone, due, delayed, and in order.
+// outbox creates rows of each kind: published, dead, with an abandoned lease, due, delayed and ordered.
 func (f filling) outbox() error {
 	add := func(id, key string, due time.Time) error {
 		_, err := f.out.AppendOwn(f.ctx, envelope("charges", id, key, due))
@@ -287,7 +287,7 @@ func dumpSQLite(db *sql.DB) error {
 	return nil
 }
 
-// dumpTable lets SQLite itself write every value as a literal.
+// dumpTable prints a table as INSERT statements, using SQLite's quote function for the values.
 func dumpTable(db *sql.DB, table string) error {
 	var list string
 	err := db.QueryRow(`SELECT group_concat('quote("' || name || '")', ' || '', '' || ') FROM pragma_table_info(?)`, table).Scan(&list)
@@ -312,7 +312,7 @@ func dumpTable(db *sql.DB, table string) error {
 	return rows.Err()
 }
 
-// dumpPostgres leaves out what belongs to psql and to the session.
+// dumpPostgres prints the output of pg_dump without psql commands and session settings.
 func dumpPostgres(dsn string) error {
 	dump := exec.Command("pg_dump", "--inserts", "--no-owner", "--no-privileges", "--dbname", dsn)
 	dump.Stderr = os.Stderr
