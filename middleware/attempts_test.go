@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// counted is the chain around a handler with its failures counted.
+// counted wraps handler in a chain that retries it and counts its failed deliveries.
 func (b *bench) counted(cfg middleware.AttemptsConfig, handler message.NoPublishHandlerFunc) message.HandlerFunc {
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
 	cfg.InboxConfig = b.cfg
@@ -45,8 +45,7 @@ func (b *bench) failing(t *testing.T) (rows []string) {
 	return rows
 }
 
-// B6: deliveries are counted, not tries; at the last one the message is dead and acked, with all that
-// it takes to replay it.
+// B6: Attempts counts deliveries, not immediate retries. After the last attempt, the message is stored as dead and acked.
 func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 	b := newBench(t)
 	tries := 0
@@ -68,12 +67,12 @@ func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 	require.Equal(t, []string{"m 3 planned failure"}, b.dead(t))
 	require.Equal(t, 1, b.log.Count("error", "failed too often", "dead inbox row", "message_uuid=m", "consumer=consumer", "attempts=3"))
 	b.requireEffects(t)
-	// It comes once more: it runs, and dies again after as many.
+	// A redelivery of the dead message runs the handler again, with a new count of attempts.
 	require.ErrorIs(t, call(t, h, "m"), errPlanned)
 	require.Equal(t, []string{"m 3 planned failure"}, b.dead(t))
 }
 
-// B6: what no try can fix is dead at once.
+// B6: a permanent error makes the message dead without a retry.
 func TestB6_PermanentFailureIsDeadAtOnce(t *testing.T) {
 	b := newBench(t)
 	tries := 0
@@ -97,7 +96,7 @@ func TestB6_PermanentFailureIsDeadAtOnce(t *testing.T) {
 	require.False(t, middleware.IsPermanent(errPlanned))
 }
 
-// A19, A20: what is not the message's fault is not counted.
+// A19, A20: ErrInFlight and ErrInterrupted do not count as attempts, because the message did not cause them.
 func TestA19_OnlyTheMessagesFaultCounts(t *testing.T) {
 	for _, before := range []bool{false, true} {
 		b := newBench(t)
@@ -112,8 +111,8 @@ func TestA19_OnlyTheMessagesFaultCounts(t *testing.T) {
 	}
 }
 
-// B6: a delivery that is counted before it starts is found when the process has ended in it; success,
-// a failure and a skip leave the count as it should be.
+// B6: CountBeforeStart detects a message that keeps crashing the process. The count stays correct after a success,
+// a failure and a skipped duplicate.
 func TestB6_CountBeforeStart(t *testing.T) {
 	b := newBench(t)
 	outcome := func() error { return nil }
@@ -136,7 +135,7 @@ func TestB6_CountBeforeStart(t *testing.T) {
 	require.NoError(t, call(t, h, "bad"))
 	require.Equal(t, []string{"bad 3 planned failure"}, b.dead(t))
 
-	for range 3 { // a process that ends leaves the count behind
+	for range 3 { // simulate three crashes, each of which leaves its attempt recorded
 		_, err := b.store.Fail(context.Background(), inbox.Failure{Consumer: "consumer", MessageID: "kills", Error: "begun"})
 		require.NoError(t, err)
 	}
@@ -148,8 +147,7 @@ func TestB6_CountBeforeStart(t *testing.T) {
 	b.requireEffects(t, "good")
 }
 
-// B6: counts that were left behind say nothing about a message that has been handled, or that somebody is
-// handling: it is not called dead.
+// B6: a stale attempt count does not make a processed message dead.
 func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 	b := newBench(t)
 	h := b.counted(middleware.AttemptsConfig{Max: 1, CountBeforeStart: true}, effect)
@@ -165,7 +163,7 @@ func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 	b.requireEffects(t, "m")
 }
 
-// B6: what cannot be counted is not acked; nothing is lost.
+// B6: if the attempt cannot be recorded, the message is not acked, so it is not lost.
 func TestB6_CountThatCannotBeWritten(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
@@ -183,7 +181,7 @@ type failingStore struct{ *inboxstore.Store }
 
 func (failingStore) Fail(context.Context, inbox.Failure) (int, error) { return 0, errPlanned }
 
-// ending is a store during whose count the delivery's context ends, as when the connection to the broker is lost.
+// ending is a store that cancels the delivery's context while it records a failure, as a lost broker connection would.
 type ending struct {
 	*inboxstore.Store
 	end context.CancelFunc
@@ -194,8 +192,8 @@ func (e ending) Fail(ctx context.Context, f inbox.Failure) (int, error) {
 	return e.Store.Fail(ctx, f)
 }
 
-// B6: a delivery that has failed counts, whatever ends meanwhile: else a message that always takes its
-// connection with it would come for ever.
+// B6: a failed delivery is counted even if its context is canceled meanwhile. Without that, a message that always
+// breaks the broker connection would be redelivered indefinitely.
 func TestB6_CountOutlivesTheDelivery(t *testing.T) {
 	b := newBench(t)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -208,7 +206,7 @@ func TestB6_CountOutlivesTheDelivery(t *testing.T) {
 	require.Equal(t, []string{"m 1"}, b.failing(t))
 }
 
-// silent is a store whose database has stopped to answer.
+// silent is a store whose database does not respond.
 type silent struct{ *inboxstore.Memory }
 
 func (silent) Fail(ctx context.Context, _ inbox.Failure) (int, error) {
@@ -216,7 +214,8 @@ func (silent) Fail(ctx context.Context, _ inbox.Failure) (int, error) {
 	return 0, ctx.Err()
 }
 
-// B6, D5: but not for ever, when the database has gone silent: the message is nacked uncounted.
+// B6, D5: recording a failure times out if the database does not respond. The message is nacked, and the attempt
+// is not counted.
 func TestB6_D5_CountThatIsNotAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := middleware.AttemptsConfig{InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}}
@@ -228,8 +227,8 @@ func TestB6_D5_CountThatIsNotAnswered(t *testing.T) {
 	})
 }
 
-// B6, A11: a message on which the application's own functions panic fails as one on which the handler does. That
-// must not pass by the count: the message would come for ever.
+// B6, A11: a panic in MessageID or IdempotencyKey must lead to a dead message, like a panic in the handler. If it
+// bypassed the attempt count, the message would be redelivered indefinitely.
 func TestB6_A11_KeyWhoseFunctionPanics(t *testing.T) {
 	for dead, set := range map[string]func(cfg *middleware.InboxConfig){
 		"m 2": func(cfg *middleware.InboxConfig) {

@@ -16,8 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// A5: one message that fails keeps no other from being handled, and no other is handled twice. Next
-// time it is handled by itself at once.
+// A5: when one message of a batch fails, the others still take effect exactly once. Its redelivery is handled individually.
 func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 	for name, fail := range map[string]func(){
 		"error": func() {},
@@ -31,7 +30,7 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 			h := middleware.Recover(b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 				for _, msg := range messages {
 					if msg.UUID == "poison" {
-						msg.UUID = "renamed" // the next try must find what was delivered
+						msg.UUID = "renamed" // the retry must see the original ID
 						fail()
 						return nil, errPlanned
 					}
@@ -39,7 +38,7 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 				return nil, nil
 			}))
 			results := b.deliver(t, h, "a", "poison", "b", "c")
-			if name != "ends its goroutine" { // then there is nobody to have a result
+			if name != "ends its goroutine" { // after Goexit, the call returns no result
 				require.Error(t, results[1])
 			}
 			for _, i := range []int{0, 2, 3} {
@@ -55,8 +54,8 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 	}
 }
 
-// A5: a function that knows who failed names them; the others are handled together, then
-// each of the named by itself.
+// A5: when a BatchError identifies the failed messages, the others are retried as a batch. The failed messages are
+// then retried individually.
 func TestA5_NamedFailuresLeaveTheOthersTogether(t *testing.T) {
 	b := newBatches(t, 5)
 	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
@@ -81,7 +80,7 @@ func TestA5_NamedFailuresLeaveTheOthersTogether(t *testing.T) {
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 3, "watermill_inbox.failed": 2})
 }
 
-// A5: an error that names nobody is one of all of them.
+// A5: a BatchError without a valid index fails the whole batch.
 func TestA5_FailureWithoutANameIsOneOfAll(t *testing.T) {
 	for name, err := range map[string]error{"nobody": middleware.BatchError{}, "out of range": middleware.BatchError{7: errPlanned}} {
 		t.Run(name, func(t *testing.T) {
@@ -98,7 +97,7 @@ func TestA5_FailureWithoutANameIsOneOfAll(t *testing.T) {
 	}
 }
 
-// A5, A20: a message whose context ends does not wait for its batch, and takes no other with it.
+// A5, A20: a canceled message stops waiting for its batch, and the other messages still succeed.
 func TestA5_A20_ContextOfOneMessageEnds(t *testing.T) {
 	b := newBatches(t, 3)
 	begun, cancelled := make(chan bool), make(chan bool)
@@ -130,8 +129,8 @@ func TestA5_A20_ContextOfOneMessageEnds(t *testing.T) {
 	b.requireEffects(t, "a", "b")
 }
 
-// A5: a time-out of the application's ends for all messages of a batch because of one. Delivered again they
-// are handled by themselves, so that it fails, and is counted, alone.
+// A5: one slow message can make the whole batch exceed the application's timeout. The redeliveries are handled
+// individually, so that only the slow message uses up an attempt.
 func TestA5_TimeOutOfABatchIsOneMessages(t *testing.T) {
 	b := newBatches(t, 3)
 	var timeout context.CancelFunc
@@ -166,7 +165,7 @@ func TestA5_TimeOutOfABatchIsOneMessages(t *testing.T) {
 	b.requireEffects(t, "a", "b")
 }
 
-// A5: without an inbox too, a message that has failed by itself breaks no second batch.
+// A5: a failed message is kept out of later batches even without an inbox.
 func TestA5_PoisonMessageWithoutAnInbox(t *testing.T) {
 	b := newBatches(t, 2)
 	var calls []string
@@ -189,7 +188,7 @@ func TestA5_PoisonMessageWithoutAnInbox(t *testing.T) {
 	require.Equal(t, []string{"a poison", "a", "poison", "a", "poison"}, calls)
 }
 
-// A5: a function may sort and filter its messages in place, which leaves nil behind; that is no failure of theirs.
+// A5: the batch function may filter its slice in place. The nil elements that this leaves do not fail any message.
 func TestA5_BatchFunctionThatFiltersInPlace(t *testing.T) {
 	b := newBatches(t, 3)
 	h := middleware.Recover(b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
@@ -201,7 +200,7 @@ func TestA5_BatchFunctionThatFiltersInPlace(t *testing.T) {
 	b.requireEffects(t, "of no interest", "b", "c")
 }
 
-// A5: an error that is permanent as a whole is so for each message that it names.
+// A5: wrapping a BatchError in Permanent makes each of its errors permanent.
 func TestA5_NamedFailuresThatArePermanent(t *testing.T) {
 	b := newBatches(t, 2)
 	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {

@@ -21,16 +21,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// batches watches a batch function.
+// batches is a fixture that records the calls of a batch function.
 type batches struct {
 	*bench
 	cfg middleware.BatchConfig
 
 	mu    sync.Mutex
-	calls []string // the ids of each call
+	calls []string // the message IDs of each call
 }
 
-// newBatches makes batches of exactly n messages, or of fewer that come alone.
+// newBatches returns a fixture whose batches wait for n messages.
 func newBatches(t *testing.T, n int) *batches {
 	b := &batches{bench: newBench(t)}
 	b.bench.cfg.Consumer = func(*message.Message) string { return "consumer" }
@@ -41,7 +41,7 @@ func newBatches(t *testing.T, n int) *batches {
 	return b
 }
 
-// handler gives every message an effect and then does fn, which may be nil.
+// handler returns a batch handler that writes an effect for each message and then calls fn, which may be nil.
 func (b *batches) handler(fn middleware.BatchFunc) message.HandlerFunc {
 	return middleware.Batch(b.work, b.store, b.cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		var ids []string
@@ -61,8 +61,8 @@ func (b *batches) handler(fn middleware.BatchFunc) message.HandlerFunc {
 	})
 }
 
-// deliver hands messages over at once, each in a goroutine of its own as Watermill does, and returns
-// their results. The payload is the place.
+// deliver calls handler concurrently, with one goroutine per message as Watermill does, and returns the results.
+// Each payload is the message's index in ids.
 func (b *batches) deliver(t *testing.T, handler message.HandlerFunc, ids ...string) []error {
 	results := make([]error, len(ids))
 	var all sync.WaitGroup
@@ -79,8 +79,7 @@ func (b *batches) deliver(t *testing.T, handler message.HandlerFunc, ids ...stri
 	return results
 }
 
-// A3, A4: one transaction for all, in their order; redeliveries within the batch and across are
-// filtered out before the function sees them.
+// A3, A4: a batch is handled in order, in one transaction. Duplicates within and across batches never reach the batch function.
 func TestA3_A4_BatchHandlesEachOnce(t *testing.T) {
 	b := newBatches(t, 6)
 	h := b.handler(nil)
@@ -100,8 +99,8 @@ func TestA3_A4_BatchHandlesEachOnce(t *testing.T) {
 
 type tenant struct{}
 
-// A3: what a middleware has put into the context of one message is not said of another, and all of
-// them carry the batch's transaction and end with it.
+// A3: each message keeps its own context values. Its context also carries the batch's transaction, and is canceled
+// when the batch ends.
 func TestA3_MessagesOfABatchKeepTheirContexts(t *testing.T) {
 	b := newBatches(t, 2)
 	var contexts []context.Context
@@ -131,7 +130,7 @@ func TestA3_MessagesOfABatchKeepTheirContexts(t *testing.T) {
 	}
 }
 
-// A9: the function ends the transaction itself; the rows decide.
+// A9: if the batch function commits the transaction, the inbox rows determine the outcome.
 func TestA9_BatchFunctionCommits(t *testing.T) {
 	for name, result := range map[string]error{"and succeeds": nil, "and fails": errPlanned, "and sends too late": nil} {
 		t.Run(name, func(t *testing.T) {
@@ -155,7 +154,7 @@ func TestA9_BatchFunctionCommits(t *testing.T) {
 					require.Equal(t, 2, b.log.Count("info", "WARNING: the batch handler committed"))
 					return
 				}
-				for _, id := range []string{"a", "b"} { // the line says what has not run
+				for _, id := range []string{"a", "b"} { // the error is logged for each message
 					require.Equal(t, 1, b.log.Count("error", "The inbox row is committed", "message_uuid="+id))
 				}
 			})
@@ -163,8 +162,8 @@ func TestA9_BatchFunctionCommits(t *testing.T) {
 	}
 }
 
-// A9: the function rolls back itself, and another delivery handles one of the messages at once: its row
-// says nothing of the others.
+// A9: the batch function rolls back, and another delivery immediately processes one of the messages. That
+// message's inbox row must not be taken as proof that the batch committed.
 func TestA9_BatchFunctionRollsBack(t *testing.T) {
 	for _, other := range []string{"a", "b"} {
 		t.Run(other, func(t *testing.T) {
@@ -187,7 +186,6 @@ func TestA9_BatchFunctionRollsBack(t *testing.T) {
 	}
 }
 
-// A11: what has no usable key never enters a batch.
 func TestA11_BatchTakesNoUnusableKey(t *testing.T) {
 	b := newBatches(t, 1)
 	h := b.handler(nil)
@@ -197,7 +195,7 @@ func TestA11_BatchTakesNoUnusableKey(t *testing.T) {
 	require.Empty(t, b.calls)
 }
 
-// A10: what a function returns without an outbox is refused, and its work rolled back.
+// A10: without an outbox, a batch function that returns messages fails, and its work is rolled back.
 func TestA10_BatchOutputNeedsAnOutbox(t *testing.T) {
 	b := newBatches(t, 2)
 	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) { return messages, nil })
@@ -207,7 +205,7 @@ func TestA10_BatchOutputNeedsAnOutbox(t *testing.T) {
 	b.requireEffects(t)
 }
 
-// D5: without a wait a lone message is handled at once, and a batch is what came meanwhile.
+// D5: with a zero Wait, the first message is handled immediately. The messages that arrive meanwhile form the next batches.
 func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
 	b := newBatches(t, 100)
 	b.cfg.Wait = 0
@@ -247,7 +245,7 @@ func TestBatchConfigFaults(t *testing.T) {
 	require.ErrorContains(t, err, "Wait must not be negative, got -1s")
 	require.NoError(t, middleware.BatchConfig{}.Validate())
 
-	b := newBatches(t, 5000) // as programs have it that were written before anybody said so
+	b := newBatches(t, 5000) // programs that predate Validate must keep working with these values
 	b.cfg.Wait = -time.Second
 	require.NoError(t, b.deliver(t, b.handler(nil), "a")[0])
 	b = newBatches(t, -1)

@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// What the middlewares themselves cost a delivery, without a database. "no-op" has a store that
-// does nothing, so it is the price of the chain; "memory" adds the keeping of rows.
+// BenchmarkDelivery measures the overhead of the middlewares without a database. "no-op" measures only the chain;
+// "memory" adds an in-memory store.
 func BenchmarkDelivery(b *testing.B) {
 	work := uow.NewMemory()
 	for _, store := range []struct {

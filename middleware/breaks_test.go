@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// unknown commits, and says once that the connection broke.
+// unknown is a Beginner whose commits succeed but report a broken connection, until left reaches zero.
 type unknown struct {
 	uow.Beginner
 	left int
@@ -44,7 +44,7 @@ func (c unknownConn) Commit(ctx context.Context) error {
 	return err
 }
 
-// passOn is a handler that passes the message on under an id of its own, as many do.
+// passOn returns a handler that modifies the incoming message and returns it under a new ID, a common pattern.
 func passOn(runs *int, result error) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
@@ -59,7 +59,7 @@ func passOn(runs *int, result error) message.HandlerFunc {
 	}
 }
 
-// A1, A8: the key is taken from the message as it was delivered, on every try.
+// A1, A8: every retry derives the inbox key from the original message.
 func TestA1_A8_HandlerThatChangesTheMessage(t *testing.T) {
 	b := newBench(t)
 	b.on(&unknown{uow.SQL(b.db), 1})
@@ -75,7 +75,7 @@ func TestA1_A8_HandlerThatChangesTheMessage(t *testing.T) {
 	require.Empty(t, msg.Metadata)
 }
 
-// A19, A20: a delivery that ends while Retry pauses is interrupted, not dead-lettered.
+// A19, A20: a delivery that is canceled during Retry's backoff is interrupted, not dead-lettered.
 func TestA19_A20_EndDuringAPauseOfRetry(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	retry := wm.Retry{MaxRetries: 3, InitialInterval: time.Hour, MaxInterval: time.Hour, ShouldRetry: middleware.ShouldRetry}
@@ -88,8 +88,8 @@ func TestA19_A20_EndDuringAPauseOfRetry(t *testing.T) {
 	require.False(t, middleware.ShouldDeadLetter(err))
 }
 
-// A19: a time-out of the user's own that ends the wait for a connection is no failure of a handler
-// that has not run.
+// A19: if the application's timeout expires while waiting for a connection, the handler has not run, so the
+// message is not dead-lettered.
 func TestA19_TimeoutBeforeTheTransactionBegan(t *testing.T) {
 	b := newBench(t)
 	b.db.SetMaxOpenConns(1)
@@ -103,7 +103,6 @@ func TestA19_TimeoutBeforeTheTransactionBegan(t *testing.T) {
 	require.False(t, middleware.ShouldDeadLetter(err), "%v", err)
 }
 
-// A5: a handler that ends its goroutine leaves a message that is nacked.
 func TestA5_GoexitNacks(t *testing.T) {
 	b := newBench(t)
 	msg := message.NewMessage("m", nil)

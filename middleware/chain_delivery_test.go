@@ -20,8 +20,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// B6, B7, A1: what waits in the inbox comes by a second handler, which is the same consumer although it has another name: messages that have failed,
-// and dead ones that are replayed. The broker's copy is skipped then.
+// B6, B7, A1: a second handler receives the retries and replays that are stored in the inbox. It acts as the same
+// consumer despite its different name, so a later copy from the broker is skipped.
 func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 	for name, consumer := range map[string]func(*message.Message) string{
 		"billing":      nil,
@@ -71,10 +71,11 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 	}
 }
 
-// decorated is a subscriber as packages for traces wrap it.
+// decorated wraps a subscriber, as tracing libraries do.
 type decorated struct{ message.Subscriber }
 
-// A1: a message that the inbox has delivered may go on to another consumer of the same process, by a broker that hands its context on.
+// A1: a message delivered from the inbox can be published to another consumer in the same process, through a
+// broker that preserves contexts.
 func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 	store := inboxstore.NewMemory(uow.NewMemory())
 	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: store})
@@ -103,8 +104,8 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 	}
 }
 
-// A12: the application's middlewares may hand on a copy, under another id too, if it has the context of the delivery. Without that the inbox could
-// not tell whose message it is: it fails, and says so.
+// A12: a middleware may pass on a copy of the message, even with a new ID, if the copy keeps the delivery's
+// context. Without the context, the inbox cannot identify the delivery and returns a descriptive error.
 func TestA12_ChainWithMiddlewaresThatCopy(t *testing.T) {
 	for _, whole := range []bool{true, false} {
 		t.Run(fmt.Sprint("with its context ", whole), func(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A3, A4, A5: a failed try is rolled back and tried again in a fresh transaction, and a redelivery of the success is skipped.
+// A3, A4, A5: a failed run is rolled back and retried in a new transaction. After it succeeds, a redelivery is skipped.
 func TestA3_A4_A5_ChainHandlesOnce(t *testing.T) {
 	b := newBench(t)
 	runs := 0
@@ -45,7 +45,7 @@ func TestA3_A4_A5_ChainHandlesOnce(t *testing.T) {
 	require.Equal(t, 1, b.log.Count("debug", "A try of the handler failed", "message_uuid=m", "consumer=consumer", "topic=topic"))
 }
 
-// B6: a message that always fails is dead after 5 deliveries, of 3 tries each, and is acknowledged then.
+// B6: a message that always fails is stored as dead and acked after 5 deliveries of 3 runs each.
 func TestB6_ChainLeavesADeadMessage(t *testing.T) {
 	b := newBench(t)
 	tries := 0
@@ -63,7 +63,7 @@ func TestB6_ChainLeavesADeadMessage(t *testing.T) {
 	b.requireEffects(t)
 }
 
-// A10: what a handler returns is staged in its transaction, or refused where nothing could stage it.
+// A10: returned messages are enqueued in the handler's transaction. Without an outbox, the delivery fails.
 func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 	b := newBench(t)
 	outbox := outboxstore.New(b.work)
@@ -101,7 +101,7 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 	require.Equal(t, letters{"published": {"of-4"}}, published)
 }
 
-// A12: the application's middlewares see every try, have no transaction, and their errors are tried again.
+// A12: the application's middlewares run on every retry, outside the transaction. Their failures are retried too.
 func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 	b := newBench(t)
 	var seen []error
@@ -122,7 +122,7 @@ func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 	b.requireEffects(t, "m")
 }
 
-// B6: with a dead-letter topic a message goes there after its first failed delivery.
+// B6: a message goes to the dead-letter topic after its first failed delivery.
 func TestB6_ChainWithADeadLetterTopic(t *testing.T) {
 	b := newBench(t)
 	dead := letters{}
@@ -135,7 +135,7 @@ func TestB6_ChainWithADeadLetterTopic(t *testing.T) {
 	require.Equal(t, 1, b.log.Count("error", "goes to the dead-letter topic", "message_uuid=m", "dead_letter_topic=dead"))
 }
 
-// B6: a publisher that panics, as a nil pointer does, has not taken the message: that is counted.
+// B6: a panic in the dead-letter publisher, here a nil pointer, counts as a failed attempt.
 func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 	b := newBench(t)
 	s := start(t, func(*message.Message) error { return errPlanned }, b.fullChain(t, func(c *middleware.ChainConfig) {
@@ -149,7 +149,8 @@ func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 	require.Contains(t, dead[0], "nil pointer")
 }
 
-// B6: a pause for which an error asks lies before the dead-letter topic, which would not wait.
+// B6: with a dead-letter topic, the chain waits for the RetryAfter delay and retries, instead of dead-lettering
+// the message immediately.
 func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
@@ -172,7 +173,7 @@ func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 	b.requireEffects(t, "m")
 }
 
-// letters are the ids of what was published, by topic.
+// letters is a publisher that records message IDs by topic.
 type letters map[string][]string
 
 func (l letters) Publish(topic string, messages ...*message.Message) error {
@@ -183,7 +184,7 @@ func (l letters) Publish(topic string, messages ...*message.Message) error {
 }
 func (letters) Close() error { return nil }
 
-// D4: every fault is named at once, with its field, its bound and what to do.
+// D4: Chain reports all validation errors together, each with the field, the limit and the fix.
 func TestD4_FaultsOfAChain(t *testing.T) {
 	_, err := middleware.Chain(middleware.ChainConfig{})
 	require.EqualError(t, err, "chain: Inbox is nil; pass inboxstore.New(work)")
@@ -215,7 +216,7 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 	}
 }
 
-// A19: a delivery that fails through no fault of its message is nacked, and neither tried again here nor counted.
+// A19: an interrupted delivery is nacked. It is neither retried in process nor counted as an attempt.
 func TestA19_ChainGivesBackWhatIsNotTheMessagesFault(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }

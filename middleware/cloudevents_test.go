@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// A11: an event is identified by its source and its id, in every protocol's headers.
+// A11: a CloudEvent is identified by its source and ID, with the header prefix of any protocol binding.
 func TestA11_CloudEventsOfTwoSources(t *testing.T) {
 	id := func(metadata ...string) string {
 		msg := message.NewMessage("uuid", nil)

@@ -21,8 +21,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// flaky is a database that is away at times. Each counter says how often its operation fails yet;
-// -1 is for ever.
+// flaky is a database that is intermittently unavailable. The counters begin, commit and ping hold the remaining
+// failures of each operation; -1 means that it always fails.
 type flaky struct {
 	uow.Beginner
 	fault               error
@@ -36,7 +36,7 @@ func newFlaky(b *bench) *flaky {
 	return f
 }
 
-// due takes one failure off a counter and says whether there was one.
+// due reports whether the operation should fail, and decrements left if it is positive.
 func due(left *atomic.Int32) bool {
 	for {
 		n := left.Load()
@@ -77,14 +77,14 @@ func (c flakyConn) Commit(ctx context.Context) error {
 	return c.Conn.Commit(ctx)
 }
 
-// The wait is inside retry and dead letter, which must not see it.
+// Waiting for the database happens inside the retry and dead-letter middlewares, which must not see the outage.
 func TestA19_DatabaseThatIsAwayIsWaitedFor(t *testing.T) {
 	for name, fault := range map[string]error{
 		"unreachable": &net.OpError{Op: "dial", Err: io.EOF},
 		"no conn":     driver.ErrBadConn,
 		"read-only":   engineError(8),
 		"disk full":   engineError(13),
-		"any other":   errPlanned, // a transaction that cannot begin is never the message's fault
+		"any other":   errPlanned, // a failure to begin is never caused by the message
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
@@ -130,7 +130,7 @@ func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 			end(cancel)
 			select {
 			case err := <-result:
-				// Which of the two is seen first depends on where the context's end meets it.
+				// The error depends on the step at which the cancellation is noticed.
 				require.True(t, errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, context.Canceled), "%v", err)
 			case <-time.After(wait):
 				require.FailNow(t, "still waiting")
@@ -167,8 +167,8 @@ func TestA19_CancellationAtAnyPointOfAnOutageInterrupts(t *testing.T) {
 	}
 }
 
-// A handler that idles longer than the server lets it loses its connection every time. Waiting for
-// the database to come back would be waiting for ever.
+// A handler that exceeds the server's idle timeout loses its connection on every run. Treating that as an outage
+// would retry the message indefinitely.
 func TestA19_ConnectionLostThreeTimesIsCharged(t *testing.T) {
 	b := newBench(t)
 	f := newFlaky(b)
@@ -181,12 +181,12 @@ func TestA19_ConnectionLostThreeTimesIsCharged(t *testing.T) {
 	require.Equal(t, 3, runs)
 	b.requireEffects(t)
 
-	f.commit.Store(2) // one fewer is the network's fault
+	f.commit.Store(2) // two lost connections are still treated as a network problem
 	require.NoError(t, call(t, b.once(nothing(effect)), "m"))
 	b.requireEffects(t, "m")
 }
 
-// A8: the commit went through although its answer did not: the row says so to the next try.
+// A8: the commit succeeds, but its response is lost. The retry finds the inbox row and skips the handler.
 func TestA8_LostAnswerOfACommitIsNoSecondEffect(t *testing.T) {
 	b := newBench(t)
 	f := newFlaky(b)
@@ -222,8 +222,8 @@ func (c answerless) Commit(ctx context.Context) error {
 	return err
 }
 
-// A call to another service that fails is the handler's error, while the database is well; while
-// it is not, nobody can tell, and the delivery is held.
+// A network error from another service is a handler failure if the database responds to a ping. If the ping fails
+// too, the cause is ambiguous, so the delivery waits and is retried.
 func TestA19_NetworkErrorOfTheHandlersOwn(t *testing.T) {
 	b := newBench(t)
 	f := newFlaky(b)
@@ -240,7 +240,7 @@ func TestA19_NetworkErrorOfTheHandlersOwn(t *testing.T) {
 	require.Equal(t, 4, runs)
 }
 
-// The inbox itself is not there yet: the handler has not run, so it is not at fault.
+// A missing inbox table is not a handler failure: the delivery waits until the table exists.
 func TestA19_StoreThatFailsIsWaitedFor(t *testing.T) {
 	b := newBench(t)
 	_, err := b.db.Exec(`ALTER TABLE inbox_messages RENAME TO elsewhere`)
@@ -258,7 +258,7 @@ func TestA19_StoreThatFailsIsWaitedFor(t *testing.T) {
 	b.requireEffects(t, "m")
 }
 
-// What cannot be fixed by waiting does not wait, even if the database is away as well.
+// Errors that waiting cannot fix are returned immediately, even while the database is unavailable.
 func TestA19_ErrorsThatAreNotInfrastructure(t *testing.T) {
 	b := newBench(t)
 	f := newFlaky(b)

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// ends is a handler that has its effect and ends the transaction itself, the first time it runs.
+// ends returns a handler that writes its effect. On its first run, it also calls end on the transaction and returns result.
 func ends(t *testing.T, end func(*sql.Tx) error, result error) message.NoPublishHandlerFunc {
 	ended := false
 	return func(msg *message.Message) error {
@@ -70,7 +70,7 @@ func TestA9_HandlerCommitsAndPanics(t *testing.T) {
 	})
 }
 
-// Acked it would be lost: its row went with the rollback.
+// The rollback discards the effect and the inbox row, so an ack would lose the message.
 func TestA9_HandlerRollsBackAndSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)

@@ -23,7 +23,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// chain is UnitOfWork and Inbox as router middlewares.
+// chain returns outer followed by the UnitOfWork and Inbox middlewares.
 func (b *bench) chain(outer ...message.HandlerMiddleware) []message.HandlerMiddleware {
 	return append(outer, middleware.UnitOfWork(b.work, b.uowCfg), middleware.Inbox(b.store, b.cfg))
 }
@@ -39,7 +39,8 @@ func TestA4_RedeliveryIsAckedWithoutTheHandler(t *testing.T) {
 	require.Equal(t, 1, b.log.Count("debug", "skipped", "message_uuid=m", "consumer=consumer"))
 }
 
-// B8: the line of a skipped message tells whether it is handled, and which message came first under its idempotency key.
+// B8: the log entry for a duplicate states whether the original is processed or only accepted. It also names the
+// message that first used the idempotency key.
 func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
@@ -62,7 +63,6 @@ func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 	b.requireEffects(t, "first")
 }
 
-// A2: the idempotency key comes from the configuration, as does the id.
 func TestA1_A2_KeyFromTheConfiguration(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "billing" }
@@ -105,7 +105,7 @@ func TestA5_FailedHandlerRunsAgain(t *testing.T) {
 	b.requireEffects(t, "m")
 }
 
-// C21: a connection that a panic leaves open would be missed by the third message at the latest.
+// The pool has two connections, so the third message would block if panics leaked them.
 func TestA5_PanicsLeaveNoConnectionOpen(t *testing.T) {
 	b := newBench(t)
 	b.db.SetMaxOpenConns(2)
@@ -148,7 +148,7 @@ func TestA6_TwoDeliveriesAtOnce(t *testing.T) {
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 30, "watermill_inbox.skipped": 30})
 }
 
-// stub is a store that always answers the same.
+// stub is a store that returns a fixed result.
 type stub struct {
 	outcome inbox.Outcome
 	err     error
@@ -161,7 +161,7 @@ func (stub) Abandon(context.Context, inbox.Key) (bool, error)             { retu
 func TestA4_InFlightGoesBackToTheBroker(t *testing.T) {
 	b := newBench(t)
 	closing := make(chan struct{})
-	close(closing) // else the delivery is held for a while first
+	close(closing) // skip the delay before the nack
 	b.uowCfg.Closing = closing
 	tries := 0
 	retry := wm.Retry{MaxRetries: 5, InitialInterval: time.Hour, ShouldRetry: middleware.ShouldRetry}
@@ -206,10 +206,10 @@ func TestA11_MissingIdIsBuriedAndAcked(t *testing.T) {
 	require.NotContains(t, b.log.String(), strings.Repeat("x", 256))
 }
 
-// What is not about the id goes on to the retry policy and the dead-letter path.
+// Errors that do not concern the incoming message's ID are left to the retry and dead-letter middlewares.
 func TestA11_OtherErrorsAreNotBuried(t *testing.T) {
 	b := newBench(t)
-	// The last one is the handler's, about a message that it sends: the one it got is a good one.
+	// Here ErrNoMessageID comes from the handler and concerns an outgoing message. The incoming ID is valid.
 	for _, err := range []error{errPlanned, inbox.ErrInFlight, inbox.ErrPhantom, inbox.ErrNoMessageID} {
 		handler := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(nothing(func(*message.Message) error { return err }))
 		require.Equal(t, err, call(t, handler, "m"))
@@ -221,7 +221,7 @@ func TestA11_OtherErrorsAreNotBuried(t *testing.T) {
 	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_messages`))
 }
 
-// burier is a store that cannot keep a dead message.
+// burier is a store that fails to save dead messages.
 type burier struct {
 	middleware.FailureStore
 	err error
@@ -248,7 +248,6 @@ func TestA11_PhantomIsNackedAndLeavesNothing(t *testing.T) {
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.dead": 1})
 }
 
-// A17: without a store that remembers, nothing is skipped.
 func TestA17_DisabledHandlesEveryDelivery(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
@@ -261,7 +260,7 @@ func TestA17_DisabledHandlesEveryDelivery(t *testing.T) {
 	require.ErrorIs(t, call(t, handler, ""), inbox.ErrNoMessageID)
 }
 
-// C08: a poisoned message leaves no row, so its replay from the dead-letter topic runs.
+// A dead-lettered message leaves no inbox row, so a replay from the dead-letter topic runs the handler.
 func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 	b := newBench(t)
 	dead := gochannel.NewGoChannel(gochannel.Config{}, nil)
@@ -297,14 +296,14 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 	b.requireEffects(t, "m")
 }
 
-// discard is a store that costs nothing.
+// discard is a no-op store.
 type discard struct{}
 
 func (discard) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) { return inbox.Fresh, nil }
 func (discard) Complete(context.Context, inbox.Key) error                  { return nil }
 func (discard) Abandon(context.Context, inbox.Key) (bool, error)           { return true, nil }
 
-// B8: what is only said of a message that is skipped costs a fresh one a single allocation.
+// B8: collecting the details that are logged for duplicates costs a new message only one allocation.
 func TestB8_FreshMessageAllocatesLittle(t *testing.T) {
 	cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
 	handler := middleware.Inbox(discard{}, cfg)(func(*message.Message) ([]*message.Message, error) { return nil, nil })

@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A4, A19: a message is still leased, by a process of before the handler's mode was changed. Its delivery is
-// held, outside of the transaction: nacked at once, it would come until the broker's delivery limit is reached.
+// A4, A19: the message is still leased by a process that ran the handler in leased mode. The delivery waits
+// outside the transaction, because immediate nacks would exhaust the broker's delivery limit.
 func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
@@ -39,7 +39,7 @@ func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 	})
 }
 
-// A6: the application's own bound of the wait stands: the next messages are behind this delivery.
+// A6: the delivery waits only as long as the configured lock timeout, because it blocks later messages.
 func TestA6_DeliveryIsHeldForTheLockWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
@@ -57,7 +57,7 @@ func TestA6_DeliveryIsHeldForTheLockWait(t *testing.T) {
 	})
 }
 
-// patient is a store with another bound of its wait.
+// patient is a store with a custom lock timeout.
 type patient struct {
 	*inboxstore.Memory
 	wait time.Duration

@@ -15,15 +15,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// join lets deliveries join tx; abandoned counts how often it was rolled back.
+// join makes deliveries join tx, and counts the calls of Abandon in abandoned.
 func (b *bench) join(tx any, abandoned *int) {
 	b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) {
 		return uow.Joined{Tx: tx, Abandon: func() error { *abandoned++; return nil }}, true
 	}
 }
 
-// A16: the owner commits what a handler has done, and its inbox row; what a failed one has done is
-// gone before, and a redelivery in the same transaction finds the row.
+// A16: the transaction's owner commits the handler's work and the inbox row. A failed run is rolled back first,
+// and a redelivery in the same transaction is skipped.
 func TestA16_JoinedWorkIsTheOwners(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
@@ -50,8 +50,8 @@ func TestA16_JoinedWorkIsTheOwners(t *testing.T) {
 	})
 }
 
-// A16, A19: a transaction that is over is rolled back at once. That is not the message's fault, nor is it
-// retried in the process, and outermost it becomes an acknowledgement, from which the owner finds out.
+// A16, A19: a joined transaction that has already ended is abandoned immediately, without a retry or a counted
+// attempt. The Abandoned middleware turns the error into an ack, so that the owner notices the ended transaction.
 func TestA16_DeadJoinedTransactionIsAbandoned(t *testing.T) {
 	b := newBench(t)
 	tx, err := b.db.Begin()
@@ -69,7 +69,7 @@ func TestA16_DeadJoinedTransactionIsAbandoned(t *testing.T) {
 	b.requireEffects(t)
 }
 
-// A16: where the transport would not find out, the delivery is nacked.
+// A16: without Abandon, the transport would not notice the ended transaction, so the delivery is nacked.
 func TestA16_DeadJoinedTransactionWithoutAbandonIsNacked(t *testing.T) {
 	b := newBench(t)
 	tx, err := b.db.Begin()
@@ -80,8 +80,8 @@ func TestA16_DeadJoinedTransactionWithoutAbandonIsNacked(t *testing.T) {
 	require.ErrorIs(t, call(t, handler, "m1"), inbox.ErrInterrupted)
 }
 
-// A16: a delivery that carries no transaction gets one of its own; one of a type that the unit of work
-// does not take is a fault of the wiring, not of the message.
+// A16: a delivery without a transaction runs in a new transaction. A transaction of the wrong type is a
+// configuration error, which does not count against the message.
 func TestA16_JoinerThatFindsNothingOrTheWrongThing(t *testing.T) {
 	b := newBench(t)
 	b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
@@ -93,8 +93,8 @@ func TestA16_JoinerThatFindsNothingOrTheWrongThing(t *testing.T) {
 	require.True(t, inbox.Transient(err))
 }
 
-// A16: joined work ends max(1 s, 10 %) before the deadline of the delivery, and what goes on is
-// stopped at half of that.
+// A16: joined work is canceled 1s or 10% before the delivery's deadline, whichever margin is larger. Work that
+// continues is stopped halfway through that margin.
 func TestA16_DeadlineMargin(t *testing.T) {
 	for _, test := range []struct{ deadline, work, late time.Duration }{
 		{5 * time.Second, 4 * time.Second, 4500 * time.Millisecond},
@@ -119,14 +119,15 @@ func TestA16_DeadlineMargin(t *testing.T) {
 	require.True(t, late.IsZero())
 }
 
-// A16: a delivery whose time is up is rolled back to the savepoint and held until the transport
-// ends it; one whose handler ignores that is rolled back before the owner can commit it.
+// A16: a handler that times out is rolled back to the savepoint, and its delivery waits for the transport's
+// deadline. If the handler ignores its context, the whole transaction is rolled back before the owner can commit
+// it.
 func TestA16_DeadlineEndsTheHandler(t *testing.T) {
 	for name, test := range map[string]struct{ heeds, interrupts bool }{
 		"heeds": {heeds: true}, "ignores": {}, "ignores, by a driver for one goroutine": {interrupts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // its clock stands still while the database works
+			synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
 				b := newBench(t)
 				tx, err := b.db.Begin()
 				require.NoError(t, err)

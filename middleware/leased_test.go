@@ -22,7 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// leased is a handler in leased mode, with a lease of d.
+// leased wraps handler in the Leased middleware, with a lease duration of d.
 func (b *bench) leased(d time.Duration, outbox middleware.Collector, handler message.HandlerFunc) message.HandlerFunc {
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
 	return middleware.Leased(b.work, b.store, middleware.LeasedConfig{
@@ -31,17 +31,17 @@ func (b *bench) leased(d time.Duration, outbox middleware.Collector, handler mes
 	})(handler)
 }
 
-// requireRows checks the inbox's rows, each as its id and state.
+// requireRows checks the inbox rows, each formatted as "ID state".
 func (b *bench) requireRows(t *testing.T, rows ...string) {
 	t.Helper()
 	require.Equal(t, rows, b.column(t, `SELECT message_id || ' ' || state FROM inbox_messages ORDER BY message_id`))
 }
 
-// A15: while the handler runs, its row is committed as leased and there is no transaction; afterwards
-// it is processed, and a redelivery is skipped.
+// A15: while the handler runs, its row is committed as leased and no transaction is open. Afterward the row is
+// marked as processed, and a redelivery is skipped.
 func TestA15_HandlerRunsWithoutATransaction(t *testing.T) {
 	b := newBench(t)
-	b.db.SetMaxOpenConns(1) // the handler holds none
+	b.db.SetMaxOpenConns(1) // the handler must not hold a connection
 	runs := 0
 	handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
 		runs++
@@ -58,7 +58,7 @@ func TestA15_HandlerRunsWithoutATransaction(t *testing.T) {
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1, "watermill_inbox.skipped": 1})
 }
 
-// A15: a handler that fails, panics, or whose context has ended frees the message at once.
+// A15: an error, a panic or a canceled context releases the lease immediately.
 func TestA15_FailureFreesTheMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
@@ -81,10 +81,10 @@ func TestA15_FailureFreesTheMessage(t *testing.T) {
 	})
 }
 
-// A15, A4: a delivery during the lease is held, at most until its end, and is then ErrInFlight; the
-// next one takes over.
+// A15, A4: a delivery of a leased message waits, at most until the lease expires, and then returns ErrInFlight.
+// The first delivery after the expiry takes over.
 func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the lease runs by its clock, as the store in memory does
+	synctest.Test(t, func(t *testing.T) { // the in-memory store uses the fake clock for leases
 		work := uow.NewMemory()
 		store := inboxstore.NewMemory(work)
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -110,9 +110,8 @@ func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {
 	})
 }
 
-// A15: the lease is renewed for as long as the handler runs.
 func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while the database, which has another, works
+	synctest.Test(t, func(t *testing.T) { // the fake clock stops during database calls; SQLite uses real time
 		b := newBench(t)
 		until := func() string { return b.column(t, `SELECT lease_until FROM inbox_messages`)[0] }
 		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
@@ -126,12 +125,12 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 	})
 }
 
-// A15: when another delivery has the message, the handler's context ends, and neither its success nor
-// its messages are recorded. That is not the message's fault.
+// A15: when another delivery takes over the lease, the handler's context is canceled, and neither its success nor
+// its outgoing messages are recorded. This does not count as an attempt.
 func TestA15_StaleHolderIsRefused(t *testing.T) {
 	for name, notices := range map[string]bool{"by the heartbeat": true, "at its end": false} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // its clock stands still while the database works
+			synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
 				b := newBench(t)
 				outbox := outboxstore.New(b.work)
 				handler := b.leased(time.Minute, outbox, func(msg *message.Message) ([]*message.Message, error) {
@@ -156,8 +155,8 @@ func TestA15_StaleHolderIsRefused(t *testing.T) {
 	}
 }
 
-// A15: what the handler publishes by the outbox's publisher, and what it returns, is committed with
-// its success, in this order, and not before; of a failed handler nothing is left.
+// A15: published messages, followed by returned messages, are committed together with the handler's success. If
+// the handler fails, they are discarded.
 func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
@@ -171,16 +170,16 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 			kept = msg.Context()
 			out := message.NewMessageWithContext(kept, "published", []byte("x"))
 			require.NoError(t, outbox.Publisher().Publish("events", out))
-			out.UUID, out.Payload[0] = "changed", 'y' // it was copied
+			out.UUID, out.Payload[0] = "changed", 'y' // Publish made a copy
 			require.ErrorIs(t, outbox.Publisher().Publish("", message.NewMessageWithContext(kept, "m", nil)), outboxstore.ErrInvalid)
-			require.NoError(t, b.work.Do(kept, func(ctx context.Context) error { // a transaction of the handler's own
+			require.NoError(t, b.work.Do(kept, func(ctx context.Context) error { // a separate transaction, which commits independently
 				return outbox.Publisher().Publish("own", message.NewMessageWithContext(ctx, "own", nil))
 			}))
 			require.Equal(t, []string{"own own"}, sent())
 			if fail {
 				return nil, errPlanned
 			}
-			msg.UUID = "returned" // the message itself, under another id
+			msg.UUID = "returned" // return the incoming message under a new ID
 			return []*message.Message{msg}, nil
 		})
 		r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
@@ -204,7 +203,7 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 	})
 }
 
-// A15: an accepted message is held by its subscriber's own lease and completed by its claim.
+// A15: an accepted message uses the inbox subscriber's lease, and is completed through that subscriber's claim.
 func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 	b := newBench(t)
 	outbox := outboxstore.New(b.work)
@@ -241,8 +240,8 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 	require.Equal(t, []string{"out"}, b.column(t, `SELECT message_id FROM outbox_messages`))
 }
 
-// A15, A8: an answer to a commit that is lost, of the lease or of the success, is found out: the
-// handler runs once, its messages are sent once, and the delivery is acked.
+// A15, A8: the responses to both commits, of the lease and of the completion, are lost. The handler still runs
+// once, its message is enqueued once, and the delivery is acked.
 func TestA15_A8_LostAnswersOfCommits(t *testing.T) {
 	b := newBench(t)
 	answers := &unknown{Beginner: uow.SQL(b.db), left: 1}
@@ -262,7 +261,7 @@ func TestA15_A8_LostAnswersOfCommits(t *testing.T) {
 	require.False(t, b.log.Has("info", "WARNING: lease lost"))
 }
 
-// A11, A15: what has no usable key is neither leased nor handled, as in a transaction.
+// A11, A15: a message without a valid ID is neither leased nor handled.
 func TestA11_LeasedModeTakesNoUnusableKey(t *testing.T) {
 	b := newBench(t)
 	handler := b.leased(time.Minute, nil, nothing(func(*message.Message) error {
@@ -279,7 +278,7 @@ func TestA11_LeasedModeTakesNoUnusableKey(t *testing.T) {
 	b.requireRows(t)
 }
 
-// A10, A15: a message that the handler returns and that has nowhere to go fails the delivery, and frees it.
+// A10, A15: returning a message without a publish topic fails the delivery and releases the lease.
 func TestA10_LeasedOutputNeedsATopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
@@ -289,10 +288,10 @@ func TestA10_LeasedOutputNeedsATopic(t *testing.T) {
 	})
 }
 
-// A15, B6: a handler that outlasts a time-out of the application's, and returns nil all the same, has failed. As an
-// interruption it would never be counted, and its remote call be repeated for ever.
+// A15, B6: a handler that exceeds the application's timeout has failed, even if it returns nil. An interruption
+// would not count as an attempt, so the remote call would repeat indefinitely.
 func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while the database works
+	synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
 		b := newBench(t)
 		handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
 			<-msg.Context().Done()

@@ -27,18 +27,19 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
-		// Watermill's Deduplicator, which an example shows, has a goroutine that nothing can end.
+		// Watermill's Deduplicator, used in an example, starts a goroutine that cannot be stopped.
 		goleak.IgnoreAnyFunction("github.com/ThreeDotsLabs/watermill/message/router/middleware.(*mapExpiringKeyRepository).cleanOutLoop"))
 }
 
-// wait bounds what must happen at some time. It is long because a busy machine may stand still for seconds, and so is
-// the wait for SQLite's lock, whose holder does.
+// wait is the timeout for expected events. Like SQLite's busy timeout, it is long because a loaded machine can
+// stall for seconds.
 const wait = time.Minute
 
 var errPlanned = errors.New("planned failure")
 
-// bench is a database and what watches it. Where the library gives the database a few seconds, to free a message or to
-// say what became of a transaction, a test runs in synctest: its clock stands still while the database works.
+// bench is a test database with a recording logger and a metric reader. Tests that depend on the library's short
+// timeouts, for releasing a lease or checking a commit, use synctest: its clock does not advance during database
+// calls.
 type bench struct {
 	db     *sql.DB
 	work   *uow.UnitOfWork
@@ -68,13 +69,13 @@ func newBench(t testing.TB) *bench {
 	return b
 }
 
-// on lets the bench work through another beginner.
+// on rebuilds the unit of work and the store on beginner.
 func (b *bench) on(beginner uow.Beginner) {
 	b.work = uow.New(beginner, dialect.SQLite)
 	b.store = inboxstore.New(b.work)
 }
 
-// once is the part of the chain that this package is about, without a router to name the consumer.
+// once wraps handler in UnitOfWork and Inbox. It sets a default consumer name, because there is no router to supply it.
 func (b *bench) once(handler message.HandlerFunc) message.HandlerFunc {
 	if b.cfg.Consumer == nil {
 		b.cfg.Consumer = func(*message.Message) string { return "consumer" }
@@ -82,7 +83,7 @@ func (b *bench) once(handler message.HandlerFunc) message.HandlerFunc {
 	return middleware.UnitOfWork(b.work, b.uowCfg)(middleware.Inbox(b.store, b.cfg)(handler))
 }
 
-// fullChain is the chain of a plain router, with the bench's database, log and metrics.
+// fullChain returns a middleware.Chain that uses the bench's database, logger and metrics.
 func (b *bench) fullChain(t *testing.T, change ...func(*middleware.ChainConfig)) []message.HandlerMiddleware {
 	cfg := middleware.ChainConfig{
 		InboxConfig: b.cfg, Inbox: b.store, Transaction: b.uowCfg, Retry: middleware.RetryConfig{Interval: time.Millisecond},
@@ -95,7 +96,7 @@ func (b *bench) fullChain(t *testing.T, change ...func(*middleware.ChainConfig))
 	return chain
 }
 
-// effect is what a handler does: a row, in the transaction of the message.
+// effect inserts the message's ID into the effects table, in the message's transaction.
 func effect(msg *message.Message) error {
 	tx, err := uow.Tx[*sql.Tx](msg.Context())
 	if err != nil {
@@ -105,7 +106,7 @@ func effect(msg *message.Message) error {
 	return err
 }
 
-// requireEffects checks the messages that have had an effect, in order, and that each has its row.
+// requireEffects checks that exactly the named messages took effect, in order, and that each has a processed inbox row.
 func (b *bench) requireEffects(t *testing.T, names ...string) {
 	t.Helper()
 	require.Equal(t, names, b.column(t, `SELECT name FROM effects ORDER BY rowid`))
@@ -127,7 +128,7 @@ func (b *bench) column(t *testing.T, query string) (column []string) {
 	return column
 }
 
-// requireCounts checks the counters that are not zero, for one consumer.
+// requireCounts checks the nonzero counters of consumer.
 func (b *bench) requireCounts(t *testing.T, consumer string, want map[string]int64) {
 	t.Helper()
 	var data metricdata.ResourceMetrics
@@ -135,7 +136,7 @@ func (b *bench) requireCounts(t *testing.T, consumer string, want map[string]int
 	got := map[string]int64{}
 	for _, scope := range data.ScopeMetrics {
 		for _, m := range scope.Metrics {
-			sum, _ := m.Data.(metricdata.Sum[int64]) // or a duration
+			sum, _ := m.Data.(metricdata.Sum[int64]) // empty for duration histograms
 			for _, point := range sum.DataPoints {
 				if name, _ := point.Attributes.Value("consumer"); name.AsString() == consumer && point.Value != 0 {
 					got[m.Name] += point.Value
@@ -146,7 +147,7 @@ func (b *bench) requireCounts(t *testing.T, consumer string, want map[string]int
 	require.Equal(t, want, got)
 }
 
-// source is a subscriber that shows how each delivery ends, and delivers nothing again by itself.
+// source is a subscriber that tests feed through deliver. It never redelivers automatically.
 type source struct {
 	out  chan *message.Message
 	once sync.Once
@@ -181,7 +182,7 @@ func start(t *testing.T, handler message.NoPublishHandlerFunc, chain ...message.
 	return s
 }
 
-// deliver hands one message over and reports whether it was acked.
+// deliver sends a message to the router and reports whether it was acked.
 func (s *source) deliver(t *testing.T, id string, payload string) (acked bool) {
 	t.Helper()
 	msg := message.NewMessage(id, []byte(payload))
@@ -197,7 +198,7 @@ func (s *source) deliver(t *testing.T, id string, payload string) (acked bool) {
 	}
 }
 
-// call hands one message to a handler without a router.
+// call passes a message directly to handler, without a router.
 func call(t *testing.T, handler message.HandlerFunc, id string) error {
 	t.Helper()
 	msg := message.NewMessageWithContext(t.Context(), id, []byte("{}"))

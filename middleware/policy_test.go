@@ -23,12 +23,12 @@ func TestA12_PolicyByError(t *testing.T) {
 	}{
 		{errPlanned, true, true},
 		{context.DeadlineExceeded, true, true},
-		{inbox.ErrNoMessageID, true, true}, // the handler's, about a message that it sends
+		{inbox.ErrNoMessageID, true, true}, // returned by the handler for an outgoing message
 		{inbox.ErrInFlight, false, false},
 		{inbox.ErrInterrupted, false, false},
 		{inbox.ErrStore, false, false},
 		{inbox.ErrPhantom, false, false},
-		// A fault of the message that was found while the delivery ended is tried again.
+		// An interruption takes precedence over other errors, so the message is redelivered.
 		{errors.Join(inbox.ErrInterrupted, inbox.ErrNoMessageID), false, false},
 	} {
 		err := fmt.Errorf("somewhere: %w", test.err)

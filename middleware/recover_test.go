@@ -15,7 +15,7 @@ import (
 func TestA12_RecoverMakesPanicsErrors(t *testing.T) {
 	for _, value := range []any{"text", errPlanned, 42} {
 		err := call(t, middleware.Recover(func(msg *message.Message) ([]*message.Message, error) {
-			msg.SetContext(context.Background()) // as a middleware inside leaves it when it is passed by a panic
+			msg.SetContext(context.Background()) // like an inner middleware that does not restore the context after a panic
 			panic(value)
 		}), "m")
 		require.ErrorContains(t, err, fmt.Sprint(value))

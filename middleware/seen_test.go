@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A4: a redelivery is looked up before a transaction begins; everything else goes on as ever.
+// A4: a message marked as redelivered is looked up before a transaction begins. Unmarked and unknown messages are passed on.
 func TestA4_RedeliveryIsSkippedBeforeTheTransaction(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
@@ -42,14 +42,15 @@ type blindSeer struct{}
 
 func (blindSeer) Seen(context.Context, inbox.Key) (bool, error) { return true, errPlanned }
 
-// A19: a look that fails is no answer.
+// A19: if the lookup fails, the message is passed to the next handler.
 func TestA19_FailedLookDecidesNothing(t *testing.T) {
 	h := middleware.Seen(blindSeer{}, middleware.InboxConfig{}, func(*message.Message) bool { return true })(nothing(func(*message.Message) error { return errPlanned }))
 	_, err := h(message.NewMessage("m", nil))
 	require.ErrorIs(t, err, errPlanned)
 }
 
-// either is a Seer of an application's own, as it moves from one database to another: it asks both at once, and knows nothing of inbox.Firsts.
+// either is a custom Seer that queries several stores concurrently, as an application might while it moves to
+// another database. It does not use inbox.Firsts.
 type either []middleware.Seer
 
 func (e either) Seen(ctx context.Context, key inbox.Key) (bool, error) {
@@ -67,8 +68,8 @@ func (e either) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return false, nil
 }
 
-// B8: a store may be asked by several goroutines at once with the context of one delivery, as it may in the release before. A concurrent write to a map
-// ends the process, which no middleware can prevent; the race detector finds it each time.
+// B8: for backward compatibility, several goroutines may query stores with the context of one delivery. A
+// concurrent map write would crash the process despite Recover. The race detector finds it reliably.
 func TestB8_SeerThatAsksSeveralStoresAtOnce(t *testing.T) {
 	var stores either
 	key := inbox.Key{Consumer: "consumer", MessageID: "m"}

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A5, A21: a poison message that has come several times costs the others no more than one.
+// A5, A21: duplicates of a poison message cause no additional retries of the other messages.
 func TestA5_A21_CopiesOfAPoisonMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -36,8 +36,8 @@ func TestA5_A21_CopiesOfAPoisonMessage(t *testing.T) {
 	})
 }
 
-// A9, A21: what a handler leaves behind cannot take its neighbours' work back: its context carries nothing any more, and what has begun by then
-// fails the message that has begun it.
+// A9, A21: a goroutine that outlives its handler cannot roll back the work of other messages. New calls with its
+// context return ErrEnded. A nested unit of work that is still running fails the message that started it.
 func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 	for _, begun := range []bool{false, true} {
 		t.Run(fmt.Sprint("begun ", begun), func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 					ctx, inside := msg.Context(), make(chan bool, 1)
 					go func() {
 						if !begun {
-							time.Sleep(time.Microsecond) // until the next one is at work
+							time.Sleep(time.Microsecond) // until the next message's handler is running
 							_, err := uow.Tx[*sql.Tx](ctx)
 							late <- err
 							late <- uow.AfterCommit(ctx, func() {})
@@ -84,8 +84,8 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 	}
 }
 
-// A9, A21: what was asked for after the commit is done by each message itself, before its answer: a function that panics takes nothing from the
-// others. After a rollback the latest comes first.
+// A9, A21: each message runs its own hooks after the commit and before its ack, so a panicking hook does not
+// affect the other messages. After a rollback, hooks run in reverse order.
 func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -107,7 +107,7 @@ func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 			}); err != nil || id == "bad" {
 				return nil, errors.Join(err, errPlanned)
 			}
-			msg.UUID = "renamed" // a message whose function panics must come again as it was delivered
+			msg.UUID = "renamed" // the original ID must be restored if the hook panics
 			return []*message.Message{message.NewMessage("of "+id, nil)}, nil
 		})
 		results := s.deliver(t, func(msg *message.Message) ([]*message.Message, error) {
@@ -127,7 +127,7 @@ func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 	})
 }
 
-// zeroStore is a store of an application's own, with the zero outcome beside an error, as Go programs do. It is Fresh.
+// zeroStore is a custom store that returns the zero Outcome with an error, as is usual in Go. The zero Outcome is Fresh.
 type zeroStore struct{ middleware.BatchStore }
 
 func (z zeroStore) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
@@ -138,7 +138,8 @@ func (z zeroStore) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, 
 	return outcome, err
 }
 
-// A4, A9, A21: those behind a handler that has committed are handled, whatever the store returns beside its error.
+// A4, A9, A21: after a handler commits the shared transaction, the remaining messages are still handled, whichever
+// outcome the store returns with its error.
 func TestA4_A9_A21_StoreOfAnApplicationBehindACommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -160,7 +161,7 @@ func TestA4_A9_A21_StoreOfAnApplicationBehindACommit(t *testing.T) {
 	})
 }
 
-// A9, A21: without inbox rows nobody could tell what a handler that commits has left undone, so nothing is shared.
+// A9, A21: sharing requires a store: if a handler commits early, only the inbox rows show which messages were processed.
 func TestA9_A21_NothingIsSharedWithoutAStore(t *testing.T) {
 	t.Run("none", func(t *testing.T) { nothingIsShared(t, nil) })
 	t.Run("one that remembers nothing", func(t *testing.T) { nothingIsShared(t, inboxstore.Disabled{}) })
@@ -185,7 +186,7 @@ func nothingIsShared(t *testing.T, store middleware.BatchStore) {
 	})
 }
 
-// A9, A21: what a handler commits with its own work counts as handled, and what belongs to it is returned.
+// A9, A21: if a handler commits the shared transaction, the earlier messages count as handled, and their output is returned.
 func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -197,7 +198,7 @@ func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 				tx, err := uow.Tx[*sql.Tx](msg.Context())
 				require.NoError(t, err)
 				require.NoError(t, tx.Commit())
-				msg.UUID = "renamed" // under this id it would be another message
+				msg.UUID = "renamed" // the inbox must keep using the original ID
 				return nil, errPlanned
 			}
 			return []*message.Message{message.NewMessage("of "+msg.UUID, nil)}, nil
@@ -216,12 +217,12 @@ func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 		require.ElementsMatch(t, []string{"of a", "of b"}, returned)
 		require.True(t, after)
 		s.requireCounts(t, "consumer", map[string]int64{
-			"watermill_inbox.handled": 2, "watermill_inbox.skipped": 1, "watermill_inbox.failed": 2, "watermill_inbox.abandon_refused": 1, // one of the gate
+			"watermill_inbox.handled": 2, "watermill_inbox.skipped": 1, "watermill_inbox.failed": 2, "watermill_inbox.abandon_refused": 1, // one failure is the gate message
 		})
 	})
 }
 
-// A21: a handler function serves messages of several consumers. Those of one share a transaction.
+// A21: when a handler serves several consumers, only messages of the same consumer share a transaction.
 func TestA21_ConsumersShareByThemselves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -231,7 +232,7 @@ func TestA21_ConsumersShareByThemselves(t *testing.T) {
 	})
 }
 
-// A5, A21: a context that ends after the handler and before the commit is as one that ends during it.
+// A5, A21: a message that is canceled after its handler returns, but before the commit, is still rolled back.
 func TestA5_A21_ContextEndsBeforeTheCommonCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -251,7 +252,7 @@ func TestA5_A21_ContextEndsBeforeTheCommonCommit(t *testing.T) {
 	})
 }
 
-// A4, A21: a message that its handler has nacked comes again without a mark, and shares nothing then.
+// A4, A21: a message that its handler nacked is kept out of shared transactions, even if it is not marked as redelivered.
 func TestA4_A21_NackedMessageSharesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -268,7 +269,7 @@ func TestA4_A21_NackedMessageSharesNothing(t *testing.T) {
 	})
 }
 
-// A9: a nested unit of work that outlives its transaction fails, and harms nobody.
+// A9: a nested unit of work that outlives its transaction returns its error without a panic.
 func TestA9_NestedWorkThatOutlivesItsTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -290,7 +291,7 @@ func TestA9_NestedWorkThatOutlivesItsTransaction(t *testing.T) {
 	})
 }
 
-// rowsFirst stages all rows first, as the store of Postgres does.
+// rowsFirst inserts all inbox rows before any handler runs, like the Postgres store.
 type rowsFirst struct{ middleware.BatchStore }
 
 func (r rowsFirst) TryBeginShared(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, func(context.Context) error, error) {
@@ -298,7 +299,7 @@ func (r rowsFirst) TryBeginShared(ctx context.Context, keys []inbox.Key) ([]inbo
 	return outcomes, func(context.Context) error { return nil }, err
 }
 
-// prefixing is an application's store around another one, from before that one could stage the rows of a shared transaction.
+// prefixing is a custom store wrapper that predates TryBeginShared and inherits it by embedding.
 type prefixing struct{ rowsFirst }
 
 func (p prefixing) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
@@ -306,7 +307,7 @@ func (p prefixing) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, 
 	return p.rowsFirst.TryBegin(ctx, key)
 }
 
-// A3, A21: a store around another one is not passed by.
+// A3, A21: a promoted TryBeginShared method must not bypass the wrapper's TryBegin.
 func TestA3_A21_StoreAroundAnotherOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)

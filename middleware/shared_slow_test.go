@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// freshStore lets every message through.
+// freshStore reports every message as new.
 type freshStore struct{}
 
 func (freshStore) TryBegin(context.Context, inbox.Key) (inbox.Outcome, error) {
@@ -30,8 +30,8 @@ func (freshStore) TryBeginBatch(_ context.Context, keys []inbox.Key) ([]inbox.Ou
 func (freshStore) Complete(context.Context, inbox.Key) error        { return nil }
 func (freshStore) Abandon(context.Context, inbox.Key) (bool, error) { return true, nil }
 
-// A21: handlers that hang hold up nobody for long: with one of them others go on sharing, with more than there are shared transactions the
-// rest is handled as without sharing.
+// A21: blocked handlers delay other messages only briefly. With one blocked handler, the others keep sharing
+// transactions. When all shared transactions are blocked, messages are handled individually.
 func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 	for _, hang := range []int{1, 5} {
 		t.Run(fmt.Sprint(hang, " hang"), func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 				mu.Lock()
 				require.Equal(t, 50, handled)
 				mu.Unlock()
-				for i := range 50 { // they have been hanging for long, so nobody waits behind them now
+				for i := range 50 { // the handlers are now known to be blocked, so new messages do not wait
 					send(fmt.Sprint("n", i))
 				}
 				mu.Lock()
@@ -78,8 +78,8 @@ func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 	}
 }
 
-// A21: a handler that takes long keeps its neighbours waiting for a few seconds if it heeds its context, and has all the time that it needs by
-// itself.
+// A21: a slow handler that honors its context delays the other messages by only a few seconds. It is then retried
+// in a separate transaction, without that limit.
 func TestA21_SlowHandlerAmongOthers(t *testing.T) {
 	t.Run("heeds its context", func(t *testing.T) { slowAmongOthers(t, true, 5*time.Second) })
 	t.Run("ignores it", func(t *testing.T) { slowAmongOthers(t, false, time.Hour) })
@@ -117,7 +117,7 @@ func slowAmongOthers(t *testing.T, heeds bool, wait time.Duration) {
 	})
 }
 
-// A21: handlers that were slow for a while are not kept apart for ever, also where few messages are in flight.
+// A21: sharing resumes when a slow handler becomes fast again, even with few messages in flight.
 func TestA21_SharingComesBackAfterASlowHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)

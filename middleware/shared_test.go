@@ -21,31 +21,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// sharing watches an ordinary handler whose messages share transactions. It runs in synctest, which knows when everything waits.
+// sharing is a fixture that records which messages share a transaction. It requires synctest, to detect when all
+// goroutines are blocked.
 type sharing struct {
 	*bench
 	cfg   middleware.SharedConfig
 	gates int
 
 	mu   sync.Mutex
-	runs []string // the ids of each transaction
+	runs []string // the message IDs of each transaction
 	last any
 }
 
 func newSharing(t *testing.T) *sharing {
 	s := &sharing{bench: newBench(t)}
-	// A transaction that waits for another one waits in Go. While one waits in SQLite the clock of synctest stands still, and the other
-	// may sleep by it: that takes the minute of busy_timeout.
+	// Make transactions wait in the pool instead of in SQLite. A wait in SQLite stops the fake clock, so a sleeping
+	// lock holder would stall the test for the whole busy_timeout.
 	s.db.SetMaxOpenConns(1)
 	s.bench.cfg.Consumer = func(*message.Message) string { return "consumer" }
 	s.cfg = middleware.SharedConfig{Inbox: s.bench.cfg, UnitOfWork: s.uowCfg, Order: func(msg *message.Message) uint64 { return uint64(msg.Payload[0]) }}
 	return s
 }
 
-// gate is in the context of a message whose handler waits until it is closed, and then fails.
+// gate is the context key of a channel. The handler blocks until that channel is closed, and then fails.
 type gate struct{}
 
-// handler gives every message an effect and then does fn.
+// handler returns a handler that writes an effect for each message and then calls fn.
 func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
 	return middleware.Recover(middleware.Shared(s.work, s.store, s.cfg)(func(msg *message.Message) ([]*message.Message, error) {
 		if open, ok := msg.Context().Value(gate{}).(chan bool); ok {
@@ -70,7 +71,8 @@ func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
 	}))
 }
 
-// deliver hands messages over while another one is being handled, so that they share the next transaction, and returns their results.
+// deliver sends messages while a gate message blocks the handler, so that they share the next transaction. It
+// returns their results.
 func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ...*message.Message) []error {
 	results := make([]error, len(messages))
 	var all sync.WaitGroup
@@ -108,8 +110,8 @@ func messages(t *testing.T, ids string) (all []*message.Message) {
 
 func succeed(*message.Message) ([]*message.Message, error) { return nil, nil }
 
-// A3, A4, A21: messages of an ordinary handler share a transaction, one after the other, each with its own context. Redeliveries among them
-// and later are skipped.
+// A3, A4, A21: messages run sequentially in a shared transaction, each with its own context. Duplicates within and
+// across transactions are skipped.
 func TestA3_A4_A21_MessagesShareATransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -141,11 +143,12 @@ func TestA3_A4_A21_MessagesShareATransaction(t *testing.T) {
 		require.Equal(t, []string{"d c a", "b"}, s.runs)
 		require.EqualValues(t, 4, commits.Load())
 		s.requireEffects(t, "d", "c", "a", "b")
-		s.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 4, "watermill_inbox.skipped": 3, "watermill_inbox.failed": 2}) // the gates
+		s.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 4, "watermill_inbox.skipped": 3, "watermill_inbox.failed": 2}) // the two gate messages fail
 	})
 }
 
-// A5, A21: a message that fails costs the others one more round, and itself a run by itself. From then on it breaks no other's transaction.
+// A5, A21: when a message fails, the others are retried together, and it is retried individually. It is kept out
+// of later shared transactions.
 func TestA5_A21_MessageFailsForItselfAlone(t *testing.T) {
 	for name, fail := range map[string]func() error{
 		"error":              func() error { return errPlanned },
@@ -158,7 +161,7 @@ func TestA5_A21_MessageFailsForItselfAlone(t *testing.T) {
 				s := newSharing(t)
 				h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 					if msg.UUID == "bad" {
-						msg.UUID = "renamed" // the next try must find what was delivered
+						msg.UUID = "renamed" // the retry must see the original ID
 						return nil, fail()
 					}
 					return nil, nil
@@ -179,12 +182,12 @@ func TestA5_A21_MessageFailsForItselfAlone(t *testing.T) {
 	}
 }
 
-// planned is an error as many are written: the text of a nil one cannot be read.
+// planned is an error whose Error method panics on a nil receiver, as many do.
 type planned struct{ text string }
 
 func (p *planned) Error() string { return p.text }
 
-// A5, A21: one that fails among 1,000 lets the others wait for one more round.
+// A5, A21: one failure among about 1,000 messages makes the others run at most twice.
 func TestA5_A21_PoisonAmongAThousand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -209,7 +212,8 @@ func TestA5_A21_PoisonAmongAThousand(t *testing.T) {
 	})
 }
 
-// A5, A21: where several fail all are handled by themselves, and for a while whatever follows, so that it is no worse than without sharing.
+// A5, A21: after several failures, the messages are handled individually and sharing is suspended for a while.
+// This keeps sharing from costing more than separate transactions.
 func TestA5_A21_NothingIsSharedWhereManyFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
@@ -236,7 +240,7 @@ func TestA5_A21_NothingIsSharedWhereManyFail(t *testing.T) {
 	})
 }
 
-// A9, A21: a handler that ends the transaction itself takes nothing from those that share it, neither work nor their turn.
+// A9, A21: if a handler commits or rolls back the shared transaction, every message still takes effect exactly once.
 func TestA9_A21_HandlerEndsWhatOthersShare(t *testing.T) {
 	for name, test := range map[string]struct {
 		end    func(*sql.Tx) error
@@ -272,7 +276,7 @@ func TestA9_A21_HandlerEndsWhatOthersShare(t *testing.T) {
 	}
 }
 
-// A5, A20, A21: a message whose context ends is left out, before its turn and during it.
+// A5, A20, A21: only the canceled message fails, whether it is canceled before, during or after its handler's run.
 func TestA5_A20_A21_ContextOfASharingMessageEnds(t *testing.T) {
 	for _, ends := range []string{"a", "b", "c"} {
 		t.Run(ends, func(t *testing.T) {
@@ -323,7 +327,7 @@ func TestA21_CanceledMessagesLeaveTheirTransactionTogether(t *testing.T) {
 	})
 }
 
-// A20, A21: what waits for its transaction does not wait longer than its context.
+// A20, A21: a message stops waiting for a shared transaction when its context times out.
 func TestA20_A21_ContextEndsInLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)

@@ -21,7 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// traces records the spans of a test, by the global provider that the library uses.
+// traces installs a recording tracer provider for the test. It sets the global provider, because the library uses it.
 func traces(t *testing.T) (*tracetest.SpanRecorder, trace.Tracer) {
 	spans := tracetest.NewSpanRecorder()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
@@ -32,8 +32,8 @@ func traces(t *testing.T) (*tracetest.SpanRecorder, trace.Tracer) {
 	return spans, provider.Tracer("test")
 }
 
-// C12, A12: the producer's span is the parent of the delivery's, which spans the handler's; a skipped or
-// failed delivery shows in it, the payload never.
+// C12, A12: the delivery span is a child of the producer's span and the parent of the handler's spans. It records
+// skips and failures, but never the payload.
 func TestC12_ConsumerSpanIsTheProducersChild(t *testing.T) {
 	b := newBench(t)
 	spans, tracer := traces(t)
@@ -102,7 +102,7 @@ func parentOf(span sdktrace.ReadOnlySpan, among []sdktrace.ReadOnlySpan) sdktrac
 
 // The limits apply to the whole chain, with tracing turned off.
 func TestAllocationsOfADelivery(t *testing.T) {
-	before := otel.GetTracerProvider() // goes on collecting once another test has set one
+	before := otel.GetTracerProvider() // the default provider keeps recording once another test has installed a provider
 	otel.SetTracerProvider(noop.NewTracerProvider())
 	t.Cleanup(func() { otel.SetTracerProvider(before) })
 	work := uow.NewMemory()

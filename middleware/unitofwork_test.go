@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A retry inside the transaction would go on in what the failure left of it.
+// A retry in the same transaction would see the partial work of the failed run.
 func TestA12_RetryOutsideGetsAFreshTransaction(t *testing.T) {
 	b := newBench(t)
 	seen := map[*sql.Tx]bool{}
@@ -44,7 +44,7 @@ func TestA12_RetryOutsideGetsAFreshTransaction(t *testing.T) {
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 1, "watermill_inbox.failed": 2})
 }
 
-// A16: an in-process broker hands on the publisher's context, which may carry its transaction.
+// A16: an in-process broker can preserve the publisher's context, which may carry the publisher's transaction.
 func TestA16_DeliveryDoesNotJoinWhatItsContextCarries(t *testing.T) {
 	b := newBench(t)
 	msg := message.NewMessage("m", nil)
@@ -53,16 +53,16 @@ func TestA16_DeliveryDoesNotJoinWhatItsContextCarries(t *testing.T) {
 		publisher = ctx
 		return nil
 	}))
-	msg.SetContext(publisher) // its transaction has ended meanwhile: joining it would fail
+	msg.SetContext(publisher) // this transaction has ended, so joining it would fail
 	_, err := b.once(nothing(effect))(msg)
 	require.NoError(t, err)
 	require.Equal(t, publisher, msg.Context())
 	b.requireEffects(t, "m")
 }
 
-// A5: a time-out of the user's own rolls back, and is an error like any other.
+// A5: cancellation and timeout both roll back the transaction. The application's timeout counts as an ordinary failure.
 func TestA5_EndOfTheContextRollsBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while the database works
+	synctest.Test(t, func(t *testing.T) { // the fake clock does not advance during database calls
 		b := newBench(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		msg := message.NewMessageWithContext(ctx, "m", nil)
@@ -88,7 +88,8 @@ func TestA5_EndOfTheContextRollsBack(t *testing.T) {
 	})
 }
 
-// A5: a message whose time-out has passed before its transaction began is named, with the remedy; one whose delivery was cancelled is nobody's fault.
+// A5: a timeout that expires before the transaction begins is logged with the message ID and the fix. A canceled
+// delivery logs no error.
 func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 	const line = "Message has waited longer than its time-out allows"
 	late, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
@@ -119,7 +120,7 @@ func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 	}
 }
 
-// A7: a busy database is asked again in a fresh transaction, a bounded number of times.
+// A7: a busy error is retried in a new transaction, a limited number of times.
 func TestA7_BusyDatabaseIsAskedAgain(t *testing.T) {
 	b := newBench(t)
 	for _, test := range []struct{ retries, busy, runs int }{{0, 2, 3}, {1, 1, 2}, {1, 2, 2}} {
@@ -140,7 +141,7 @@ func TestA7_BusyDatabaseIsAskedAgain(t *testing.T) {
 	}
 }
 
-// engineError is an error with a result code of SQLite's.
+// engineError is an error with a SQLite result code.
 type engineError int
 
 func (engineError) Error() string { return "an error of the engine" }
@@ -160,7 +161,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	r, err := message.NewRouter(message.RouterConfig{}, nil)
 	require.NoError(t, err)
 	s := &source{out: make(chan *message.Message)}
-	r.AddMiddleware(b.chain(outbox)...) // outbox belongs inside: here it finds no transaction
+	r.AddMiddleware(b.chain(outbox)...) // wrong order: outbox runs outside the transaction
 	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), returns)
 	runRouter(t, r)
 	stage.err = nil
@@ -170,7 +171,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	require.NoError(t, err)
 	s = &source{out: make(chan *message.Message)}
 	r.AddMiddleware(append(b.chain(), outbox)...)
-	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), wm.Timeout(wait)(returns)) // which leaves a context that has ended
+	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), wm.Timeout(wait)(returns)) // Timeout leaves a canceled context on the message
 	runRouter(t, r)
 	stage.err = errPlanned
 	require.False(t, s.deliver(t, "m", ""), "what cannot be staged must not be committed")
@@ -188,7 +189,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	require.Zero(t, stage.calls, "a failed handler has nothing to say, a silent one neither")
 }
 
-// stager keeps what is staged, and insists on a transaction.
+// stager is an outbox that records enqueued messages. It fails outside a transaction.
 type stager struct {
 	err    error
 	calls  int

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// meddling runs a statement of its own before each one that is named here, as another transaction might have between two of them.
+// meddling executes before[query] ahead of each matching query, to simulate a concurrent transaction.
 type meddling struct {
 	uow.Beginner
 	before map[string]string
@@ -40,7 +40,7 @@ func (c meddlingConn) Query(ctx context.Context, query string, args ...any) (uow
 	return c.Conn.Query(ctx, query, args...)
 }
 
-// C1: a row that an append collides with may be purged before it is looked up. Then the message is inserted after all.
+// C1: if a conflicting row is purged between the insert and the lookup, the insert is retried.
 func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 	db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "outbox.db"))
 	require.NoError(t, err)
@@ -70,7 +70,7 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 	require.Equal(t, a.Seq, again.Seq)
 	require.True(t, again.Conflict)
 
-	// One that is there at each insert, and gone at each look, ends the tries.
+	// The retries are limited: this row exists at every insert and is missing at every lookup.
 	before[statements["find"]] = `UPDATE outbox_messages SET message_id = 'away' WHERE message_id = 'b'`
 	before[statements["append_binary"]] = `UPDATE outbox_messages SET message_id = 'b' WHERE message_id = 'away'`
 	_, err = outbox.AppendOwn(t.Context(), envelope("b", "new"))

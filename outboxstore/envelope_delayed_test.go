@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C5: a delay by Watermill's own package is the row's due time, whatever the broker can do, and delays a message once.
+// C5: a delay set with Watermill's delay package becomes the row's due time, so it needs no broker support. An
+// elapsed delay is not applied again.
 func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
 	work := uow.NewMemory()
 	outbox := outboxstore.NewMemory(work)

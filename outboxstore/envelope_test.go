@@ -27,7 +27,7 @@ func TestC2_NewMessageSharesNothing(t *testing.T) {
 	require.ErrorContains(t, err, "Message is nil")
 }
 
-// What is set by one function stays when another one sets more, and the names of the first release do the same.
+// Each setter preserves the fields that other setters have set. The older With functions behave the same.
 func TestDetailsAddUp(t *testing.T) {
 	at := time.Unix(1, 0).UTC()
 	now, before := message.NewMessage("now", nil), message.NewMessage("before", nil)

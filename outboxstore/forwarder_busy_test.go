@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// limited publishes to queues that take so many messages.
+// limited is a publisher whose queues have a limited capacity.
 type limited struct {
 	mu        sync.Mutex
 	room      map[string]int
@@ -49,7 +49,7 @@ func (l *limited) PublishEach(topic string, messages ...*message.Message) []erro
 
 func (l *limited) Close() error { return nil }
 
-// set changes how many messages the topic's queue takes.
+// set sets the remaining capacity of the topic's queue.
 func (l *limited) set(topic string, room int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,7 +62,7 @@ func (l *limited) counts(topic string) (calls, published int) {
 	return l.calls, len(l.published[topic])
 }
 
-// slow is a table that leases 2,000 rows a second.
+// slow is a Source that claims 2,000 rows per second.
 type slow struct{ outboxstore.Source }
 
 func (s slow) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
@@ -71,7 +71,7 @@ func (s slow) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxst
 	return claimed, err
 }
 
-// forwarding stages n messages for a topic, runs a forwarder in the background and gives the function that ends it.
+// forwarding starts a forwarder in the background. It returns functions that enqueue n messages and stop the forwarder.
 func forwarding(t *testing.T, publisher message.Publisher, cfg outboxstore.ForwarderConfig) (stage func(topic, orderingKey string, n int), end func()) {
 	work := uow.NewMemory()
 	source := outboxstore.NewMemory(work)
@@ -96,8 +96,8 @@ func forwarding(t *testing.T, publisher message.Publisher, cfg outboxstore.Forwa
 	}
 }
 
-// C6: while a queue is full its messages wait uncounted, cost others next to nothing, and go on together when there is
-// room.
+// C6: messages for a full queue wait without counting as rejected, and barely delay other topics. They are
+// published in batches once the queue has room.
 func TestC6_FullQueueHoldsUpNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rows = 1000
@@ -124,7 +124,7 @@ func TestC6_FullQueueHoldsUpNobodyElse(t *testing.T) {
 	})
 }
 
-// C6: nor does a long queue of them, all of which become due again.
+// C6: a large backlog for a full queue does not delay other topics, although its rows keep becoming due.
 func TestC6_ManyWaitingRowsHoldUpNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		publisher := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
@@ -146,7 +146,7 @@ func TestC6_ManyWaitingRowsHoldUpNobodyElse(t *testing.T) {
 	})
 }
 
-// halves is a topic with two queues, of which the first one gets the first 900 messages: by their hash, say.
+// halves routes a topic to two queues, as a hash exchange might. The first 900 messages go to the first queue.
 type halves struct{ *limited }
 
 func (h halves) PublishEach(topic string, messages ...*message.Message) []error {
@@ -158,7 +158,7 @@ func (h halves) PublishEach(topic string, messages ...*message.Message) []error 
 	return errs
 }
 
-// C6: a topic whose first messages go to a full queue has others that do not.
+// C6: a full queue does not block later messages of the same topic that go to another queue.
 func TestC6_OneOfTwoQueuesIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		publisher := halves{&limited{room: map[string]int{"false": 1000}, published: map[string][]time.Time{}}}
@@ -225,7 +225,7 @@ func TestC6_C10_WaitingRowsTakeTurnsAcrossForwarders(t *testing.T) {
 	})
 }
 
-// C6, C7: the next message of an ordering key does not wait longer because it has waited behind another one.
+// C6, C7: time spent behind an earlier message of the same ordering key does not increase a message's backoff.
 func TestC6_C7_NextInLineWaitsNoLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		publisher := &limited{room: map[string]int{}, published: map[string][]time.Time{}}

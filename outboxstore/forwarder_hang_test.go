@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// hanging is a publisher that does not return for one message.
+// hanging is a publisher that blocks on the message "hang" until release is closed.
 type hanging struct {
 	release chan struct{}
 	got     chan string
@@ -50,7 +50,7 @@ func (c *counting) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]out
 	return claimed, err
 }
 
-// C5: one publication that hangs holds one worker, however often its lease runs out.
+// C5: a blocked Publish call occupies only one worker, however often the row's lease expires.
 func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 	work := uow.NewMemory()
 	source := &counting{Memory: outboxstore.NewMemory(work)}
@@ -63,7 +63,7 @@ func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		_ = forwarder.Run(ctx) // a lease that was lost on the way is no matter here
+		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
 	}()
 	stage := func(id string) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -84,15 +84,15 @@ func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 	<-stopped
 }
 
-// away is a database that cannot be reached when leases are to be renewed.
+// away is a Source whose lease renewals fail as if the database were unavailable.
 type away struct{ *counting }
 
 func (away) Renew(context.Context, []outboxstore.Lease, time.Duration) (int, error) {
 	return 0, errors.New("the database is away")
 }
 
-// C7, C6: a lease that runs out while its row is being published, because the database was away, lets no
-// later row of the key overtake, and does not keep the key waiting once the publisher has returned.
+// C7, C6: if a lease expires during Publish because the database is unavailable, later rows of the ordering key do
+// not overtake that row. They are published once Publish returns.
 func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 	work := uow.NewMemory()
 	source := away{&counting{Memory: outboxstore.NewMemory(work)}}
@@ -115,7 +115,7 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		_ = forwarder.Run(ctx) // a lease that was lost on the way is no matter here
+		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
 	}()
 	defer func() { cancel(); <-stopped }()
 	claimedAgain := assert.Eventually(t, func() bool { return source.claims.Load() >= 3 }, 20*time.Second, time.Millisecond)
@@ -131,7 +131,7 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 	}
 }
 
-// C5: publications that hang keep neither the later rows of their keys nor, in their stead, the room for others.
+// C5: when Publish blocks, the forwarder releases the later rows of that ordering key, so that it has room to claim other keys.
 func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
@@ -178,17 +178,17 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 	})
 }
 
-// lossy is a source of which other forwarders take whatever waits here.
+// lossy is a Source that loses every lease at renewal, as if other forwarders had claimed the rows.
 type lossy struct{ *outboxstore.Memory }
 
 func (l lossy) Renew(ctx context.Context, leases []outboxstore.Lease, _ time.Duration) (int, error) {
-	for _, lease := range leases { // back in the table under another receipt
+	for _, lease := range leases { // releasing a row invalidates its lease token
 		_, _ = l.Release(ctx, []outboxstore.Release{{Lease: lease}})
 	}
 	return l.Memory.Renew(ctx, leases, time.Minute)
 }
 
-// D5: Run ends although every worker hangs and what was claimed for them was lost, again and again.
+// D5: Run returns after cancellation, even if every worker is blocked and leases were lost repeatedly.
 func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()

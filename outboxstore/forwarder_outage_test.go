@@ -19,8 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C6: a message for which the broker is down each time, or because of which it is, comes after others, and they
-// are published.
+// C6: a message that always breaks the broker connection is retried after the other messages, so they are published.
 func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
@@ -33,7 +32,7 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 				cuts.Add(1)
 			}
 			time.Sleep(time.Millisecond)
-			if cuts.Load() != before { // all that were in flight
+			if cuts.Load() != before { // the lost connection fails every message in flight
 				return outboxstore.Unavailable(errors.New("the connection is lost"))
 			}
 			published.Add(1)
@@ -62,7 +61,7 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 	})
 }
 
-// C6: an outage is seen by the age of what waits, however often it is tried.
+// C6: retries do not reset OldestAge, so it reveals a broker outage.
 func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 	for rows := range 4 {
 		synctest.Test(t, func(t *testing.T) {
@@ -94,7 +93,7 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 	}
 }
 
-// The log line of a refusal counts it, as the row does that the command line shows.
+// The logged count includes the current rejection, so it matches the row that the CLI shows.
 func TestC5_LogCountsTheRefusal(t *testing.T) {
 	work := uow.NewMemory()
 	source, log := outboxstore.NewMemory(work), testlog.New()
@@ -109,7 +108,7 @@ func TestC5_LogCountsTheRefusal(t *testing.T) {
 	require.True(t, log.Has("error", "refused too often", "rejections=1"), "%s", log)
 }
 
-// C6: rows that always fail keep no others waiting for long, though the publisher's errors do not say whose fault it is.
+// C6: rows that always fail delay other rows only briefly, even if the publisher does not classify its errors.
 func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 	for _, failing := range []int{60, 600} {
 		synctest.Test(t, func(t *testing.T) {
@@ -137,14 +136,14 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error)
 			go func() { ended <- forwarder.Run(ctx) }()
-			assert.Less(t, (<-published).Sub(began), 2*time.Minute) // by the test's own clock
+			assert.Less(t, (<-published).Sub(began), 2*time.Minute) // measured on the fake clock
 			cancel()
 			require.NoError(t, <-ended)
 		})
 	}
 }
 
-// C10: a publisher that ends because the forwarder does has refused nothing, whatever it calls that.
+// C10: a Publish call that the forwarder cancels at shutdown does not count as a rejection, whichever error it returns.
 func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()

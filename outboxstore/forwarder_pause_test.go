@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// refused is a source whose rows have been refused a number of times already.
+// refused is a Source whose rows have already been rejected a given number of times.
 type refused struct {
 	*outboxstore.Memory
 	before int
@@ -35,8 +35,7 @@ func (r *refused) Reject(ctx context.Context, rejections []outboxstore.Rejection
 	return r.Memory.Reject(ctx, rejections)
 }
 
-// C5: the pause after a refusal doubles up to its bound and stays there: no number of refusals makes it
-// overflow into none at all.
+// C5: the backoff doubles with each rejection, up to MaxRetry. Large rejection counts do not overflow it.
 func TestC5_PauseAfterARefusalIsBounded(t *testing.T) {
 	const low, high = 5 * time.Second, 5 * time.Minute
 	for _, before := range []int{0, 1, 5, 6, 31, 32, 62, 63, 64, 1000, math.MaxInt32} {

@@ -16,12 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// stopped is a source whose process stands still after its first claim, for longer than the lease.
+// stopped is a Source that simulates a process stall after the first claim, for longer than the lease.
 type stopped struct{ away }
 
 func (s stopped) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	if s.claims.Load() == 1 {
-		time.Sleep(time.Second) // what the first claim brought has its turn before
+		time.Sleep(time.Second) // let the forwarder process the first claim
 	}
 	claimed, err := s.away.Claim(ctx, r)
 	if s.claims.Load() == 1 {
@@ -30,8 +30,8 @@ func (s stopped) Claim(ctx context.Context, r outboxstore.ClaimRequest) ([]outbo
 	return claimed, err
 }
 
-// C3: rows whose lease has run out before their turn came may be another forwarder's by now. They are
-// published under a new lease, or not at all.
+// C3: a row whose lease expired before publishing may now belong to another forwarder. It must be claimed again
+// before it is published.
 func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
@@ -55,7 +55,8 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 	})
 }
 
-// C6: a publisher that ends with the process says so in words of its own, and before the drain does. That is no refusal.
+// C6: a publisher may shut down with a custom error while the forwarder is still draining. That error does not
+// count as a rejection.
 func TestC6_PublisherThatEndsWithTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()

@@ -21,8 +21,8 @@ import (
 // localPublisher is declared here because spans are attributed to the package of the publisher's type.
 type localPublisher struct{ fake.Publisher }
 
-// C12: the producer's trace context travels in the metadata and is the parent of the publish span;
-// neither payload nor receipt is in it.
+// C12: the producer's trace context is propagated in the metadata and is the parent of the publish span. The span
+// contains neither the payload nor the lease token.
 func TestC12_TraceOfTheProducer(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))

@@ -11,15 +11,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// Accepted messages are claimed and written back as those of the outbox are: what changes in one of these statements of outbox.sql
-// changes in stored.sql, and the other way round.
+// Accepted messages are claimed, released and renewed like outbox messages, so these statements in outbox.sql and
+// stored.sql must stay in sync.
 func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	asOutbox := strings.NewReplacer("inbox_stored", "outbox_messages", "'accepted'", "'pending'")
 	ofConsumer := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, | AND \(\((LENGTH\()?[$?]12(?s:.*?)\) IS TRUE\)`)
 	inOrder := regexp.MustCompile(`(?s) OR \(o\.attempt.*?false\)\)| AND (\(IF\(NOT EXISTS|\(\(SELECT CASE WHEN).*?IS NOT TRUE\)`)
 	emptyPart := regexp.MustCompile(`(\S) +\)`)                                                                                                              // the spaces before the filters of a claim, which are empty in the outbox
 	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`) // MySQL
-	// Where rows are locked, that of stored.sql passes over those whose handler is at work: what it sets and asks for is the same.
+	// With row locks, the renewal in stored.sql skips rows that a handler has locked. Compare only its assignment and conditions.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
 	// A retry queue also reads the due keys of its main queue. The groups match the query for a queue's own keys.
 	mainQueue := regexp.MustCompile(`(?s)SELECT k\.ordering_key FROM \(SELECT \$11.*?LATERAL \((.*?)\) AS k` +
@@ -53,7 +53,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	}
 }
 
-// parts are the different texts that the groups of an expression match, in order.
+// parts returns the captured text of each match in words, sorted and without duplicates.
 func parts(of *regexp.Regexp, words []string) (found []string) {
 	for _, groups := range of.FindAllStringSubmatch(strings.Join(words, " "), -1) {
 		found = append(found, strings.Join(groups[1:], ""))

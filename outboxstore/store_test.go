@@ -14,9 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// What a store does is in tests/storetest; here is what needs none.
+// Store behavior is tested in tests/storetest. The tests here need no database server.
 
-// C1: who publishes inside of Do, but with a message that does not know it, is told what to write.
+// C1: publishing a message without the context of Do returns an error that names the fix.
 func TestC1_MessageWithoutItsContext(t *testing.T) {
 	work := uow.NewMemory()
 	err := work.Do(t.Context(), func(context.Context) error {
@@ -36,7 +36,7 @@ func TestD4_FaultsAreReportedBeforeAnythingIsOpened(t *testing.T) {
 	require.Error(t, outboxstore.New(nil).Validate())
 }
 
-// A dialect of the user's own may have any name.
+// A custom dialect may have any name.
 func TestDialectOfTheUsersThatIsCalledMemory(t *testing.T) {
 	db, err := sql.Open("sqlite", "file::memory:")
 	require.NoError(t, err)

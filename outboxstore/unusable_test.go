@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// D4: Scope is for package inboxstore. Whoever calls it on an outbox is told so, and what to do.
+// D4: Scope is meant for package inboxstore. Using it on an outbox results in an error that names the fix.
 func TestD4_ScopeOfAnOutbox(t *testing.T) {
 	db, err := sql.Open("sqlite", "file::memory:")
 	require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestD4_ScopeOfAnOutbox(t *testing.T) {
 	require.NoError(t, outbox.Validate(), "the outbox itself is as before")
 }
 
-// D4: a store, an outbox in memory or a forwarder that is nil, a zero value or badly configured answers every call with an error.
+// D4: the methods of a nil, zero or misconfigured Store, Memory or Forwarder return errors instead of panicking.
 func TestD4_NothingPanicsThatWasNotMadeRight(t *testing.T) {
 	for name, unusable := range map[string]any{
 		"nil store": (*outboxstore.Store)(nil), "zero store": &outboxstore.Store{}, "store without a database": outboxstore.New(nil),
@@ -62,7 +62,7 @@ func TestD4_NothingPanicsThatWasNotMadeRight(t *testing.T) {
 	}
 }
 
-// zeroes are arguments for a method: ctx, and the zero value of everything else.
+// zeroes returns arguments for method: ctx for a context, and zero values for the other parameters.
 func zeroes(ctx context.Context, method reflect.Type) (args []reflect.Value) {
 	for i := range method.NumIn() {
 		switch in := method.In(i); {

@@ -22,8 +22,8 @@ func (b *bench) accept(t *testing.T, consumer, id string) {
 	require.NoError(t, err)
 }
 
-// B4: a handler gets what its consumer's inbox has accepted beside what its broker delivers, with the
-// names and topics of any other message, and each message once.
+// B4: a handler receives both accepted messages and broker messages, each once. Both kinds have the same handler
+// name and topics in their context.
 func TestB4_HandlerGetsAcceptedMessagesToo(t *testing.T) {
 	b := newBench(t)
 	got := make(chan string, 10)
@@ -35,10 +35,10 @@ func TestB4_HandlerGetsAcceptedMessagesToo(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	b.accept(t, "billing", "accepted")
 	require.Equal(t, "accepted billing orders charged", receive(t, got))
-	b.publish(t, "orders", "accepted") // the same message, by the broker
+	b.publish(t, "orders", "accepted") // a duplicate from the broker
 	b.publish(t, "orders", "delivered")
 	require.Equal(t, "delivered billing orders charged", receive(t, got))
-	b.accept(t, "billing", "delivered") // and the other way round
+	b.accept(t, "billing", "delivered") // an accepted duplicate of the broker's message
 	b.accept(t, "billing", "last")
 	require.Equal(t, "last billing orders charged", receive(t, got))
 	require.NoError(t, b.Close())
@@ -49,7 +49,7 @@ func TestB4_HandlerGetsAcceptedMessagesToo(t *testing.T) {
 	require.Equal(t, inboxstore.Stored{}, stored)
 }
 
-// B4, A5: an accepted message whose handler fails comes again.
+// B4, A5: an accepted message is retried after its handler fails.
 func TestB4_AcceptedMessageOfAFailedHandlerComesAgain(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Accepted.MinRetry = time.Millisecond })
 	var tries atomic.Int32
@@ -69,7 +69,7 @@ func TestB4_AcceptedMessageOfAFailedHandlerComesAgain(t *testing.T) {
 	require.Equal(t, int32(3), tries.Load())
 }
 
-// A13: the delivery of accepted messages can be switched off, and what is accepted waits then.
+// A13: with EnableAccepted off, accepted messages stay in the inbox.
 func TestA13_DeliveryOfAcceptedMessagesCanBeOff(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.EnableAccepted = router.Off })
 	got := make(chan string, 1)
@@ -85,8 +85,7 @@ func TestA13_DeliveryOfAcceptedMessagesCanBeOff(t *testing.T) {
 	require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
 }
 
-// A4, B6: an accepted message that went to the dead-letter topic was not handled: sent again from there, under its id, it
-// runs.
+// A4, B6: a dead-lettered accepted message does not count as processed, so republishing it with the same ID runs the handler.
 func TestA4_B6_AcceptedMessageFromTheDeadLetterTopic(t *testing.T) {
 	for _, mode := range []router.Mode{router.Transactional, router.Leased} {
 		t.Run(mode.String(), func(t *testing.T) {

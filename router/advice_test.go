@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// knownFlight is a subscriber that knows how many messages it hands on at a time, as those of package rabbitmq do.
+// knownFlight is a subscriber that reports its limit of in-flight messages, like rabbitmq.Subscriber.
 type knownFlight struct {
 	message.Subscriber
 	n int
@@ -25,7 +25,7 @@ type knownFlight struct {
 func (k knownFlight) InFlight() int { return k.n }
 func (k knownFlight) InOrder() bool { return k.n == 1 }
 
-// called is a subscriber of one of Watermill's own packages, by its name.
+// called is a subscriber that reports the name of one of Watermill's subscribers.
 type called struct {
 	message.Subscriber
 	name string
@@ -34,7 +34,7 @@ type called struct {
 func (c called) String() string             { return c.name }
 func (c called) Unwrap() message.Subscriber { return transport.Named(c.name) }
 
-// A subscriber needs no wrapper of the router's to be known.
+// The router detects the in-flight limit of a subscriber that is not wrapped in Configure or Parallel.
 func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("could", "in", knownFlight{b.subscriber(), 16}, nothing)
@@ -47,7 +47,7 @@ func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {
 	require.False(t, b.log.Has("info", "could share"), b.log)
 }
 
-// Where a subscription is known to hand on too few messages to fill a transaction, the start says so, with the remedy.
+// If a subscription is known to have too few messages in flight to fill a batch, startup logs a warning with the fix.
 func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	const warning = "WARNING: fewer messages are in flight than are to share a transaction"
 	b := newBench(t)
@@ -85,9 +85,9 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	require.Equal(t, 8, b.log.Count("info", warning), b.log)
 }
 
-// A running router says once that the database's pool closes connections which are needed again.
+// A running router warns once if the pool keeps closing and reopening connections.
 func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		db, err := sqlx.Open("sqlite", t.TempDir()+"/test.db")
 		require.NoError(t, err)
 		defer db.Close()

@@ -17,8 +17,8 @@ import (
 
 var errHopeless = errors.New("hopeless")
 
-// B6, B7: a message that fails is dead after five deliveries over routers on one store; the
-// replay reaches the handler from the inbox itself, and is handled once.
+// B6, B7: a failing message is dead after five deliveries. After a restart, its replay is delivered from the inbox
+// and handled once.
 func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	first := newBench(t, func(c *router.Config) { c.Retry.MaxAttempts = 5 })
 	var fixed atomic.Bool
@@ -48,7 +48,7 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 		require.NoError(t, err)
 		return rows
 	}
-	// GoChannel delivers a nacked message again by itself.
+	// GoChannel redelivers a nacked message automatically.
 	stop := launch(first)
 	first.publish(t, "in", "m")
 	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond)
@@ -70,7 +70,8 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	require.EqualValues(t, 6, tries.Load(), "handled once")
 }
 
-// B6: a classifier of the application's, and a negative number. What package backoff has marked is permanent beside it.
+// B6: a custom classifier makes errors permanent even with unlimited attempts. Errors wrapped in backoff.Permanent
+// stay permanent too.
 func TestB6_PermanentByClassifier(t *testing.T) {
 	for _, failure := range []error{errHopeless, backoff.Permanent(errPlanned)} {
 		t.Run(failure.Error(), func(t *testing.T) { requireDeadAtOnce(t, failure) })
@@ -99,7 +100,7 @@ func requireDeadAtOnce(t *testing.T, failure error) {
 	require.EqualValues(t, 1, tries.Load())
 }
 
-// B6: what the dead-letter topic does not take does not come back for ever.
+// B6: if publishing to the dead-letter topic keeps failing, the message is stored as dead after MaxAttempts.
 func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
 		c.DeadLetter, c.Retry.MaxAttempts = router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}, 5
@@ -119,7 +120,7 @@ func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 	require.Equal(t, 5, rows[0].Attempts)
 }
 
-// B6: one error a failed delivery, however many tries it had, so that errors can be counted.
+// B6: each failed delivery logs one error, regardless of immediate retries, so that the log can be used to count failures.
 func TestB6_OneErrorLineADelivery(t *testing.T) {
 	for tries, runs := range map[int]int{1: 0, 3: 2 * 3} {
 		b := newBench(t, func(c *router.Config) {
@@ -138,8 +139,8 @@ func TestB6_OneErrorLineADelivery(t *testing.T) {
 	}
 }
 
-// B6: a classifier that panics, as a type assertion does with an error of another type, calls nothing permanent,
-// and its message dies like any other.
+// B6: if the classifier panics, for example in a type assertion, the error is not permanent. The message is dead
+// after MaxAttempts.
 func TestB6_ClassifierThatPanics(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
 		c.Retry.MaxAttempts = 2

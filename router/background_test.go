@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// countingInbox counts purges, and says how many rows each found.
+// countingInbox returns the row counts in found from successive purges, and sends each count to purged.
 type countingInbox struct {
 	*inboxstore.Memory
 	found  []int64
@@ -30,7 +30,7 @@ func (c *countingInbox) Purge(context.Context, inboxstore.Retention, int) (int64
 	return n, nil
 }
 
-// A18: a purge goes on while chunks are full, and comes only after a period, only with the inbox on.
+// A18: the periodic purge continues while its chunks are full. It does not run when the inbox is off.
 func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
 	var inbox *countingInbox
 	b := newBench(t, func(c *router.Config) {
@@ -38,7 +38,7 @@ func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
 		c.Inbox, c.Retention = inbox, router.Retention{Every: 20 * time.Millisecond, Chunk: 10}
 	})
 	stopped := b.start(t, t.Context())
-	for _, want := range []int64{10, 10, 3, 0} { // the last one is the next period's
+	for _, want := range []int64{10, 10, 3, 0} { // the 0 comes from the next periodic run
 		require.Equal(t, want, receive(t, inbox.purged))
 	}
 	purged := inbox.purged
@@ -52,7 +52,7 @@ func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
 	close(purged)
 
 	off := newBench(t, func(c *router.Config) {
-		inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory)} // a purge would block for ever
+		inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory)} // a purge would block indefinitely
 		c.Inbox, c.EnableInbox, c.Retention = inbox, router.Off, router.Retention{Every: time.Millisecond}
 	})
 	stopped = off.start(t, t.Context())
@@ -60,7 +60,7 @@ func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// C10: the panic of a publisher ends the router and goes on in the goroutine of Run.
+// C10: a panic in the publisher stops the router and propagates to the caller of Run.
 func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
 		c.Publisher = &fake.Publisher{Before: func(*message.Message) error { panic("publisher") }}
@@ -77,7 +77,7 @@ func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
 	require.Contains(t, receive(t, panicked), "publisher")
 }
 
-// A10, C9: what a handler returns goes through the outbox to the forwarder's publisher.
+// A10, C9: returned messages go through the outbox to the forwarder's publisher.
 func TestA10_C9_ReturnedMessagesAreForwarded(t *testing.T) {
 	b := newBench(t)
 	b.AddHandler("first", "in", b.subscriber(), "out", nil, message.PassthroughHandler)

@@ -13,8 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// A3, A10: a batch handler gets the messages of its subscription in their order, and what it returns
-// is staged and forwarded.
+// A3, A10: a batch handler receives messages in delivery order. The messages that it returns are enqueued and forwarded.
 func TestA3_A10_BatchHandler(t *testing.T) {
 	in := make(chan *message.Message)
 	b := newBench(t)
@@ -56,8 +55,7 @@ func TestA3_A10_BatchHandler(t *testing.T) {
 	require.True(t, b.handled(t, "billing", "a"))
 }
 
-// A5, A20: with a retry policy a poison message fails by itself, and a batch that waits for more
-// messages is handled when the router closes.
+// A5, A20: closing the router flushes a partial batch. Only its poison message is nacked.
 func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 	in := make(chan *message.Message)
 	b := newBench(t, func(c *router.Config) { c.Retry = router.Retry{Tries: 2, Interval: time.Millisecond, MaxAttempts: 5} })
@@ -75,7 +73,7 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			select {
 			case entered <- true:
-			default: // a second try
+			default: // a retry
 			}
 			return next(msg)
 		}
@@ -94,7 +92,7 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 	require.True(t, b.handled(t, "batch", "good"))
 }
 
-// A14: every fault at the start.
+// A14: startup reports all validation errors of a batch handler together.
 func TestA14_BatchHandlerFaults(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	b.AddBatchHandler("faulty", "in", b.subscriber(), router.BatchConfig{MaxMessages: 1001, Wait: -1, PublishTopic: "out"}, nil)
@@ -104,14 +102,14 @@ func TestA14_BatchHandlerFaults(t *testing.T) {
 	}
 }
 
-// sizing is a subscriber that makes room for two batches, as that of package rabbitmq does.
+// sizing is a subscriber that allocates a buffer for two batches, like rabbitmq.Subscriber.
 type sizing struct{ message.Subscriber }
 
 func (s sizing) WithBatches(maxMessages int) message.Subscriber {
 	return fake.BeforeSubscribe(s, func(context.Context) { _ = make(chan struct{}, 2*maxMessages) })
 }
 
-// around is a wrapper of an application's, which has all methods of the subscriber inside and one of its own.
+// around is a custom wrapper that embeds a rabbitmq.Subscriber and overrides Subscribe.
 type around struct {
 	*rabbitmq.Subscriber
 	in         chan *message.Message
@@ -125,7 +123,7 @@ func (a around) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 
 func (around) Close() error { return nil }
 
-// A wrapper around a subscriber that makes room for batches stays where it is.
+// A promoted WithBatches method must not replace the wrapper with the embedded subscriber.
 func TestSubscriberAroundOneForBatches(t *testing.T) {
 	b := newBench(t)
 	subscribed := make(chan bool, 2)
@@ -139,7 +137,8 @@ func TestSubscriberAroundOneForBatches(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A14: the router refuses a faulty batch handler that is added while it runs only once that has subscribed.
+// A14: a batch handler that is added to a running router subscribes before it is rejected. Its invalid batch size
+// must not make the subscriber panic.
 func TestA14_FaultyBatchHandlerAddedWhileRunning(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
@@ -152,7 +151,7 @@ func TestA14_FaultyBatchHandlerAddedWhileRunning(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// The inbox is off for GoChannel here as well: its messages are handled in batches without it.
+// The inbox is off by default for GoChannel, so a batch handler receives duplicates.
 func TestA13_BatchHandlerWithoutAnInbox(t *testing.T) {
 	b := newBench(t)
 	ids := make(chan string, 3)

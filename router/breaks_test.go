@@ -21,9 +21,9 @@ import (
 
 var errPlanned = errors.New("planned failure")
 
-// A19, A20: a delivery that the close timeout ends while it waits for its next try is given back.
+// A19, A20: if the close timeout expires during a retry delay, the message is nacked, not dead-lettered.
 func TestA19_A20_CloseDuringAPauseDeadLettersNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		dead := make(fake.Sink, 1)
 		b := newBench(t, func(c *router.Config) {
 			c.CloseTimeout = 50 * time.Millisecond
@@ -42,7 +42,7 @@ func TestA19_A20_CloseDuringAPauseDeadLettersNothing(t *testing.T) {
 	})
 }
 
-// A14, A1: a name that a handler of the embedded router turns out to have is not shared.
+// A14, A1: the check for duplicate consumer names includes handlers of the embedded router.
 func TestA14_NameOfAnEmbeddedHandlerIsTaken(t *testing.T) {
 	b := newBench(t)
 	b.Router.Router.AddNoPublisherHandler("billing", "in", b.subscriber(), nothing)
@@ -52,8 +52,8 @@ func TestA14_NameOfAnEmbeddedHandlerIsTaken(t *testing.T) {
 	require.ErrorContains(t, b.Run(ctx), `the consumer name "billing" of topic "in" is already used`)
 }
 
-// A12: the inner middlewares are next to the handler, also when it is added while the router runs
-// and brings a middleware of its own that swallows errors.
+// A12: a handler's middleware runs outside the inbox, even if the handler is added to a running router. A
+// middleware that swallows an error must not mark the message as processed.
 func TestA12_HandlerAddedWhileRunning(t *testing.T) {
 	poison := make(fake.Sink, 1)
 	b := newBench(t)
@@ -70,7 +70,7 @@ func TestA12_HandlerAddedWhileRunning(t *testing.T) {
 	require.False(t, b.handled(t, "late", "1"), "a replay from the poison topic must run")
 }
 
-// A14: what cannot work is refused while the router runs as well, and nothing is left behind.
+// A14: a running router rejects an invalid handler, and the handler's name can be used again.
 func TestA14_FaultyHandlerAddedWhileRunning(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
@@ -87,7 +87,7 @@ func TestA14_FaultyHandlerAddedWhileRunning(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// D5: a handler that was stopped may be added anew under its name.
+// D5: the name of a stopped handler can be reused.
 func TestD5_StoppedHandlerIsAddedAnew(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
@@ -102,7 +102,7 @@ func TestD5_StoppedHandlerIsAddedAnew(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// D5: a subscription that ends by itself, while the others go on, is not passed over in silence.
+// D5: a subscription that ends unexpectedly while others continue is logged as an error.
 func TestD5_SubscriptionThatEndsByItself(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
@@ -116,7 +116,7 @@ func TestD5_SubscriptionThatEndsByItself(t *testing.T) {
 	require.Equal(t, 1, b.log.Count("error"), b.log)
 }
 
-// closes tells of its Close.
+// closes is a subscriber that signals each call of Close.
 type closes struct {
 	message.Subscriber
 	closed chan bool
@@ -124,7 +124,7 @@ type closes struct {
 
 func (c closes) Close() error { c.closed <- true; return nil }
 
-// D5: a handler that was stopped leaves nothing behind, whatever its function holds, but the subscriber to be closed.
+// D5: a stopped handler's function can be garbage collected. The router retains only the subscriber, to close it at shutdown.
 func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
@@ -168,9 +168,9 @@ func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A20: one close timeout, whatever a subscriber does.
+// A20: CloseTimeout limits shutdown even if a subscriber never closes its channel.
 func TestA20_SubscriberThatDoesNotEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
 		sub := make(fake.ManualSubscription)
 		b.AddConsumerHandler("h", "in", sub, nothing)
@@ -181,8 +181,8 @@ func TestA20_SubscriberThatDoesNotEnd(t *testing.T) {
 	})
 }
 
-// C1: what a message says of itself (keys, due time) is not said of the answer to it, although a
-// broker in the process hands the context on; and the context of a forwarded message lives on.
+// C1: a reply does not inherit the keys or due time of its request, even if an in-process broker preserves the
+// context. That context stays usable after forwarding.
 func TestC1_AnswerInheritsNothing(t *testing.T) {
 	b := prepareBench()
 	b.broker = gochannel.NewGoChannel(gochannel.Config{PreserveContext: true}, nil)
@@ -209,7 +209,7 @@ func TestC1_AnswerInheritsNothing(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// C1: a message that would vanish under the key of another topic's is refused.
+// C1: reusing an idempotency key for another topic returns ErrConflict instead of silently dropping the message.
 func TestC1_KeyOfAnotherTopicIsAConflict(t *testing.T) {
 	b := newBench(t)
 	publish := func(topic string) error {

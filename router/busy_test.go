@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// meeting has a file free again once the router has met it locked.
+// meeting unlocks the database file after the router's ping has found it locked.
 type meeting struct {
 	uow.Beginner
 	t    *testing.T
@@ -30,7 +30,7 @@ func (m meeting) Ping(ctx context.Context) error {
 	return err
 }
 
-// A14: a SQLite file that another process has locked at the moment is no reason to end at the start.
+// A14: startup succeeds even if another process has temporarily locked the SQLite file.
 func TestA14_FileThatIsLockedAtTheStart(t *testing.T) {
 	address := "file:" + filepath.Join(t.TempDir(), "test.db") + "?_txlock=immediate&_pragma=busy_timeout(1)"
 	open := func() *sql.DB {

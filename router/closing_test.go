@@ -25,7 +25,7 @@ func (b *bench) handled(t *testing.T, consumer, id string) bool {
 	return !gone
 }
 
-// A20: a handler that has begun finishes and commits, by Close and by the end of the context alike.
+// A20: a running handler finishes and commits, whether the router is closed or its context is canceled.
 func TestA20_BegunHandlerCommits(t *testing.T) {
 	for name, end := range map[string]func(*bench, context.CancelFunc){
 		"Close":          func(b *bench, _ context.CancelFunc) { _ = b.Close() },
@@ -58,7 +58,8 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 	}
 }
 
-// A20: closing in good order is no error, whichever of the two routers sees its handlers end first.
+// A20: a graceful shutdown logs no error, whether this router or the embedded router first notices that the
+// handlers have stopped.
 func TestA20_CloseLogsNoError(t *testing.T) {
 	for range 100 {
 		b := newBench(t)
@@ -71,14 +72,14 @@ func TestA20_CloseLogsNoError(t *testing.T) {
 	}
 }
 
-// shared is a subscriber that others still need.
+// shared is a subscriber whose Close does nothing, because other components still use it.
 type shared struct{ message.Subscriber }
 
 func (shared) Close() error { return nil }
 
-// A20, A16: the subscription of joined handlers ends with its subscriber, and also where closing that does nothing.
+// A20, A16: the subscription of a joined handler ends at shutdown, even if the subscriber's Close does nothing.
 func TestA20_A16_JoinedSubscriberThatIsShared(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 4 * time.Second })
 		joiner := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
 		b.AddConsumerHandler("joined", "in", router.Configure(shared{b.subscriber()}, router.SubscriberConfig{Joiner: joiner}), nothing)
@@ -88,15 +89,15 @@ func TestA20_A16_JoinedSubscriberThatIsShared(t *testing.T) {
 	})
 }
 
-// A20, A5: at the close timeout, and only then, the handler's context ends; its work is rolled back.
+// A20, A5: the handler's context is canceled when CloseTimeout expires, and its work is rolled back.
 func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
 		begun := make(chan bool, 1)
 		b.AddConsumerHandler("stuck", "in", b.subscriber(), func(msg *message.Message) error {
 			begun <- true
 			<-msg.Context().Done()
-			return nil // swallowed: the unit of work must notice by itself
+			return nil // the unit of work must detect the cancellation without an error
 		})
 		stopped := b.start(t, t.Context())
 		b.publish(t, "in", "1")
@@ -107,9 +108,9 @@ func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 	})
 }
 
-// A20: however many messages are interrupted, each consumer has one line, with their number, a few ids and the remedy.
+// A20: interrupted messages are logged once per consumer, with their count, a few IDs and the fix.
 func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
 		in, begun := make(chan *message.Message), make(chan bool)
 		stuck := func(msg *message.Message) error {
@@ -183,7 +184,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 	})
 }
 
-// A phantom, as a closing AMQP channel yields it, reaches no handler and leaves no row (A11).
+// A11: the empty message that a closing AMQP channel produces reaches no handler and leaves no inbox row.
 func TestA11_PhantomIsNacked(t *testing.T) {
 	in := make(chan *message.Message)
 	b := newBench(t)
@@ -211,8 +212,8 @@ func (unwritableInbox) TryBegin(context.Context, inbox.Key) (inbox.Outcome, erro
 	return inbox.Fresh, errPlanned
 }
 
-// A19, A20: a delivery that is held because the database is away does not hold the router as well, whichever way it is
-// closed. The log names its consumer, by which one looks for it, and not Watermill's handler.
+// A19, A20: a delivery that waits for an unavailable database does not delay shutdown. The log entry has the
+// consumer name, which operators search for, instead of the handler name.
 func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 	for name, end := range map[string]func(*bench, context.CancelFunc){
 		"Close":        func(b *bench, _ context.CancelFunc) { _ = b.Close() },
@@ -234,7 +235,7 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 	}
 }
 
-// plain is a subscriber whose Close knows of no other, as that of watermill-sql.
+// plain is a subscriber whose Close is not safe for concurrent use, like that of watermill-sql.
 type plain struct {
 	closed  bool
 	closing chan struct{}
@@ -260,7 +261,7 @@ func (p *plain) Close() error {
 	return nil
 }
 
-// D5: handlers may share such a subscriber. The race detector sees two that close it at once.
+// D5: a subscriber that several handlers share is never closed concurrently. This test relies on the race detector.
 func TestD5_SharedSubscriberIsClosedInTurn(t *testing.T) {
 	work := uow.NewMemory()
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work)}, nil)

@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// D4: every fault of the configuration is reported at once, each with its field and the fix.
+// D4: New reports all validation errors together, each with the field and the fix.
 func TestD4_EveryFaultAtOnce(t *testing.T) {
 	other := uow.NewMemory()
 	b := prepareBench(func(c *router.Config) {
@@ -57,7 +57,7 @@ func TestD4_NilDatabaseAndUnknownDialect(t *testing.T) {
 	require.ErrorContains(t, err, "no database; pass uow.SQL(db) or uow.SQLX(db)")
 }
 
-// D4: the unit of work is that of the stores. Only where they have two, or none, one has to be told.
+// D4: UnitOfWork defaults to the unit of work of the stores. A missing or conflicting unit of work is an error.
 func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 	work, other := uow.NewMemory(), uow.NewMemory()
 	for name, c := range map[string]struct {
@@ -94,7 +94,7 @@ func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 	}
 }
 
-// A14, A10: what would fail or lose at the first message fails at the start, all at once.
+// A14, A10: startup reports all handler settings that would fail or lose the first message.
 func TestA14_A10_StartChecks(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	named := func(sub message.Subscriber) message.Subscriber {
@@ -118,7 +118,8 @@ func TestA14_A10_StartChecks(t *testing.T) {
 	}
 }
 
-// A14: one handler whose messages the inbox cannot keep is no reason to stop the others, where it delivers nothing itself.
+// A14: with EnableAccepted off, a consumer name that is too long for the inbox does not prevent startup, so other
+// handlers can run.
 func TestA14_ConsumerNameThatIsTooLong(t *testing.T) {
 	b := newBench(t)
 	cfg := router.SubscriberConfig{Consumer: strings.Repeat("x", inbox.MaxID+1), EnableAccepted: router.Off}
@@ -137,14 +138,15 @@ func TestA14_SharedConsumerOnTheEmbeddedRouter(t *testing.T) {
 	require.ErrorContains(t, b.Run(t.Context()), `the consumer name "same" of topic "in" is already used`)
 }
 
-// A10: a handler that the start could not see is refused at its first output; nothing is lost.
+// A10: startup cannot check the publisher of a handler on the embedded router. The delivery fails when that
+// handler returns a message, so nothing is lost.
 func TestA10_OutputWithoutOutboxIsRefused(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	require.Eventually(t, func() bool {
-		return b.log.Has("error", "router: the handler returned messages, but no outbox is in force for it") // alerts match it
+		return b.log.Has("error", "router: the handler returned messages, but no outbox is in force for it") // alerts match this text
 	}, wait, time.Millisecond)
 	require.ErrorIs(t, middleware.ErrOutputWithoutOutbox, router.ErrOutputWithoutOutbox, "programs compare either")
 	require.NoError(t, b.Close())
@@ -152,7 +154,7 @@ func TestA10_OutputWithoutOutboxIsRefused(t *testing.T) {
 	require.False(t, b.handled(t, "h", "1"))
 }
 
-// A13: auto follows the transport, explicit settings win, and off on a broker is warned of.
+// A13: Auto depends on the transport, and explicit settings override it. Turning the inbox off for a broker logs a warning.
 func TestA13_Detection(t *testing.T) {
 	for name, c := range map[string]struct {
 		wrap             bool
@@ -192,7 +194,7 @@ func TestA13_Detection(t *testing.T) {
 			for range want["twice"] + want["last"] {
 				got[receive(t, seen)]++
 			}
-			require.NoError(t, b.Close()) // what has begun ends first: a second copy too
+			require.NoError(t, b.Close()) // waits for running handlers, including any duplicate
 			require.NoError(t, stopped())
 			for len(seen) > 0 {
 				got[<-seen]++

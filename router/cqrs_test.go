@@ -14,7 +14,7 @@ import (
 
 type ship struct{ Order string }
 
-// noting notes the topics to which the forwarder publishes.
+// noting records the topics to which the forwarder publishes.
 type noting struct {
 	message.Publisher
 	topics chan string
@@ -25,8 +25,8 @@ func (n noting) Publish(topic string, messages ...*message.Message) error {
 	return n.Publisher.Publish(topic, messages...)
 }
 
-// A12, A5: request-reply makes a success of a command's error. A nested unit of work takes back what the command
-// had done until then, and the reply, which is staged outside of it, is sent.
+// A12, A5: with AckCommandErrors, request-reply treats a failed command as handled. A nested unit of work rolls
+// back the command's writes. The reply is enqueued outside it, so it is still sent.
 func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 	topics := make(chan string, 10)
 	b := newBench(t, func(c *router.Config) { c.Publisher = noting{c.Publisher, topics} })
@@ -66,7 +66,7 @@ func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorContains(t, reply.Error, errPlanned.Error())
 	require.NoError(t, b.Close())
-	require.NoError(t, stopped()) // which has sent what was committed
+	require.NoError(t, stopped()) // shutdown drains the outbox
 	require.Equal(t, "replies", receive(t, topics))
 	require.Empty(t, topics)
 }

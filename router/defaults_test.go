@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The defaults that the manual gives are those that a configuration gets.
+// The documented defaults must match the code.
 func TestDocumentedRouterDefaults(t *testing.T) {
 	cfg := Config{}
 	cfg.setDefaults(watermill.NopLogger{})
@@ -38,7 +38,7 @@ func TestDocumentedRouterDefaults(t *testing.T) {
 	known.CompareText(t, "*.md")
 }
 
-// triesByDefault counts how often a delivery is handled that always fails.
+// triesByDefault returns how often a failing handler runs per delivery by default.
 func triesByDefault(t *testing.T) int {
 	work := uow.NewMemory()
 	inbox, broker := inboxstore.NewMemory(work), gochannel.NewGoChannel(gochannel.Config{}, nil)

@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// A5: a handler that acks or nacks by itself, as one does that was written for a bare subscriber, decides nothing: the broker gets its
-// answer when the work is committed or rolled back.
+// A5: a handler written for a bare subscriber may call Ack or Nack. The broker receives neither until the
+// transaction has committed or rolled back.
 func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 	for name, answer := range map[string]func(*message.Message) bool{"ack": (*message.Message).Ack, "nack": (*message.Message).Nack} {
 		t.Run(name, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 				default:
 					acked <- false
 				}
-				go func() { // work that waits for the end
+				go func() { // background work that waits for the ack or nack
 					select {
 					case <-own.Acked():
 					case <-own.Nacked():
@@ -46,7 +46,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 				if runs == 1 {
 					return nil, errPlanned
 				}
-				return []*message.Message{own}, nil // handed on as it came
+				return []*message.Message{own}, nil // forward the message unchanged
 			})
 			out, err := b.broker.Subscribe(t.Context(), "out")
 			require.NoError(t, err)
@@ -71,8 +71,8 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 	}
 }
 
-// A11: an empty message is one that somebody has sent, unless an AMQP channel has closed: a Kafka tombstone, say. It is handled if the
-// application has an id for it, else a dead row, and the next one comes.
+// A11: an empty message, such as a Kafka tombstone, is real if it does not come from a closed AMQP channel. It is
+// handled if MessageID supplies an ID, and stored as dead if not. In both cases the partition continues.
 func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 	for _, named := range []bool{true, false} {
 		t.Run(fmt.Sprint("named ", named), func(t *testing.T) {
@@ -102,7 +102,7 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 	}
 }
 
-// C2: a handler that hands its message on hands on what the context says of it, too.
+// C2: when a handler returns the incoming message, the outbox details in its context are preserved.
 func TestC2_MessageThatIsHandedOnKeepsItsDetails(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Publisher = nil })
 	in := make(chan *message.Message)

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// parting is a subscriber whose nack sends a message away for good, unless it is given back.
+// parting is a subscriber that discards nacked messages, but can requeue a message on request.
 type parting struct {
 	fake.Subscriber
 	back chan string
@@ -25,8 +25,7 @@ func (p parting) GiveBack(msg *message.Message) {
 	msg.Nack()
 }
 
-// A19, A20: a message that was not handled through no fault of its own is given back, whether its
-// handler was kept from it or the router closes; one that has failed is nacked.
+// A19, A20: a message is requeued if its handler could not run or the router is closing. A failed message is nacked.
 func TestA19_A20_BlamelessMessagesAreGivenBack(t *testing.T) {
 	synctest.Test(t, blamelessMessagesAreGivenBack)
 }
@@ -67,7 +66,7 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 	require.Empty(t, back)
 }
 
-// partingAround is a wrapper of the application's that knows how to give back what comes from another subscriber.
+// partingAround is a custom wrapper that can requeue the messages of another subscriber.
 type partingAround struct {
 	message.Subscriber
 	back chan string
@@ -75,8 +74,7 @@ type partingAround struct {
 
 func (p partingAround) GiveBack(msg *message.Message) { parting{back: p.back}.GiveBack(msg) }
 
-// A19: a wrapper that can give back is asked to, also where the subscriber inside of it has settings of its own and
-// cannot.
+// A19: the router requeues through the wrapper, even if it wraps a Configure subscriber that cannot requeue.
 func TestA19_WrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	synctest.Test(t, wrapperOfAConfiguredSubscriberGivesBack)
 }
@@ -96,16 +94,15 @@ func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	require.Len(t, back, 1, "messages that were given back")
 }
 
-// A20: a message that comes once the router is closing is given back, also where the subscription was busy when the
-// closing began.
+// A20: a message that arrives during shutdown is requeued, even if the subscription was busy when shutdown began.
 func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for range 50 { // it would be passed on now and then
+		for range 50 { // repeat, because the race is intermittent
 			b := newBench(t)
 			in, back := make(chan *message.Message), make(chan string)
 			b.AddConsumerHandler("h", "in", parting{in, back}, func(*message.Message) error { t.Error("it was handled"); return nil })
 			stopped := b.start(t, t.Context())
-			in <- message.NewMessage("", nil) // a phantom, with whose return the subscription is busy
+			in <- message.NewMessage("", nil) // requeuing this empty message blocks the subscription
 			synctest.Wait()
 			closed := make(chan error, 1)
 			go func() { closed <- b.Close() }()

@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// A5: a handler's own middleware lies outside of the inbox, also of one that is added to the embedded router while it runs,
-// as cqrs processors do: what it has taken for done was not.
+// A5: a handler's middleware runs outside the inbox, even if the handler is added to the running embedded router,
+// as cqrs processors do. An error that the middleware swallows must not mark the message as processed.
 func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 	poison := make(fake.Sink, 2)
 	b := newBench(t)
@@ -59,7 +59,7 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	require.True(t, b.handled(t, "unknown", "2"))
 }
 
-// silent is a subscriber whose broker says nothing.
+// silent is a subscriber whose Subscribe blocks until Close, as if the broker did not respond.
 type silent struct {
 	message.Subscriber
 	asked  chan struct{}
@@ -68,7 +68,7 @@ type silent struct {
 
 func (s silent) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	close(s.asked)
-	<-s.closed // it does not look at its context
+	<-s.closed // ignores ctx
 	return nil, ctx.Err()
 }
 
@@ -77,7 +77,7 @@ func (s silent) Close() error {
 	return nil
 }
 
-// D5: a router whose start never finishes ends when it is told to, by its context or by Close.
+// D5: both Close and cancellation stop a router whose startup is blocked in Subscribe.
 func TestD5_EndWhileSubscribing(t *testing.T) {
 	for name, byClose := range map[string]bool{"context": false, "Close": true} {
 		t.Run(name, func(t *testing.T) {
@@ -99,8 +99,8 @@ func TestD5_EndWhileSubscribing(t *testing.T) {
 	}
 }
 
-// unguarded is a subscriber that cannot be closed while it subscribes, as Watermill's decorators and its subscriber of SQL
-// databases.
+// unguarded is a subscriber whose Close must not run concurrently with Subscribe, like Watermill's decorators and
+// SQL subscriber.
 type unguarded struct {
 	message.Subscriber
 	asked    chan struct{}

@@ -18,10 +18,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// measured wraps a publisher as Watermill's metrics do, without a look at it.
+// measured wraps a publisher without checking it for nil, like Watermill's metrics decorator.
 type measured struct{ message.Publisher }
 
-// A12: a decorator gets every handler's publisher, also that of a handler which has none, and closes it.
+// A12: publisher decorators wrap and close the publisher of every handler, including handlers added with a nil publisher.
 func TestA12_DecoratedPublishers(t *testing.T) {
 	b := newBench(t)
 	b.AddPublisherDecorators(func(p message.Publisher) (message.Publisher, error) { return measured{p}, nil })
@@ -45,7 +45,7 @@ func TestA12_DecoratedPublishers(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A5: a handler that nacks its message and returns nil wants it again, so nothing of this run may be kept.
+// A5: a handler that calls Nack and returns nil requests a redelivery, so its work must be rolled back.
 func TestA5_HandlerThatNacksItself(t *testing.T) {
 	for name, add := range map[string]func(*bench, message.NoPublishHandlerFunc){
 		"transactional": func(b *bench, f message.NoPublishHandlerFunc) { b.AddConsumerHandler("h", "in", b.subscriber(), f) },
@@ -59,7 +59,7 @@ func TestA5_HandlerThatNacksItself(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // a delivery during the lease is held for a while
+			synctest.Test(t, func(t *testing.T) { // skips the wait of a delivery that arrives during the lease
 				b := newBench(t)
 				runs := make(chan bool, 2)
 				add(b, func(msg *message.Message) error {
@@ -80,9 +80,9 @@ func TestA5_HandlerThatNacksItself(t *testing.T) {
 	}
 }
 
-// A20: some subscribers deliver messages whose context never ends. That of the handler does.
+// A20: CloseTimeout cancels the handler's context even if the subscriber never cancels the message's context.
 func TestA20_MessageWhoseContextNeverEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 20 * time.Millisecond })
 		in, begun := make(chan *message.Message), make(chan bool, 1)
 		b.AddConsumerHandler("stuck", "in", fake.Subscriber(in), func(msg *message.Message) error {
@@ -99,8 +99,8 @@ func TestA20_MessageWhoseContextNeverEnds(t *testing.T) {
 	})
 }
 
-// A12: a middleware that changes a message does so in a copy, with the context of the one that it got: then every
-// try, and the dead row, begin with what was delivered. Without that context the error says what is missing.
+// A12: a middleware can modify a copy that has the original context, so that retries and the dead row use the
+// original message. If the copy lacks the context, the error names the fix.
 func TestA12_MiddlewareThatCopiesTheMessage(t *testing.T) {
 	for _, keeps := range []bool{true, false} {
 		b := newBench(t, func(c *router.Config) { c.Retry = router.Retry{Tries: 2, MaxAttempts: 1, Interval: time.Microsecond} })
@@ -128,7 +128,7 @@ func TestA12_MiddlewareThatCopiesTheMessage(t *testing.T) {
 	}
 }
 
-// A12: so does a decorator's message.
+// A12: if a subscriber decorator drops the message's context, the error names the fix.
 func TestA12_DecoratorThatDropsTheContext(t *testing.T) {
 	b := newBench(t)
 	b.AddSubscriberDecorators(fake.Relay(func(msg *message.Message, out chan<- *message.Message) {
@@ -143,7 +143,7 @@ func TestA12_DecoratorThatDropsTheContext(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A12: also a middleware that a plugin adds lies outside of the transaction.
+// A12: a middleware that a plugin adds also runs outside the transaction.
 func TestA12_MiddlewareOfAPlugin(t *testing.T) {
 	b := newBench(t)
 	inside := make(chan error, 1)
@@ -165,7 +165,7 @@ func TestA12_MiddlewareOfAPlugin(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A11: a message without an id that fails before the inbox has looked at it does not come for ever either.
+// A11: a message without an ID is stored as dead even if a middleware fails it before the inbox runs.
 func TestA11_MessageWithoutIDThatAMiddlewareRefuses(t *testing.T) {
 	b := newBench(t)
 	b.AddMiddleware(func(message.HandlerFunc) message.HandlerFunc {
@@ -183,8 +183,8 @@ func TestA11_MessageWithoutIDThatAMiddlewareRefuses(t *testing.T) {
 	require.True(t, strings.HasPrefix(rows[0].Envelope.Message.UUID, "invalid-"))
 }
 
-// A12, A1: a handler may subscribe with its message's context, as one that waits for a reply does. That says nothing of
-// its own subscription.
+// A12, A1: a handler may subscribe with its message's context, for example to wait for a reply. That must not
+// change the settings of the handler's own subscription.
 func TestA12_A1_HandlerThatSubscribes(t *testing.T) {
 	b := newBench(t)
 	replies := router.Configure(b.subscriber(), router.SubscriberConfig{MessageID: func(*message.Message) string { return "one for all" }})

@@ -11,12 +11,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A16: a Joiner that finds nothing in what its subscriber delivers, because it is that of another release say, is named once, with
-// the remedy. The message is handled all the same. An accepted one has no transaction by its nature, and is no reason.
+// A16: if the Joiner finds no transaction, for example because it is for another watermill-sql version, the router
+// logs one error with the fix and still handles the message. Accepted messages never carry a transaction, so they
+// log no error.
 func TestA16_JoinerThatFindsNothingIsNamed(t *testing.T) {
 	for name, test := range map[string]struct {
 		inbox  router.Switch
-		double int // whether the line says that effects may double
+		double int // 1 if the log must warn of duplicate effects
 	}{"with the inbox": {router.On, 0}, "without": {router.Off, 1}} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)

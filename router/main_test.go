@@ -20,11 +20,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// wait bounds what must happen at some time. It is long because a busy machine may stand still for seconds.
+// wait is the timeout for expected events. It is long because a loaded machine can stall for seconds.
 const wait = time.Minute
 
-// bench is a router over memory stores and an in-process broker that the router takes for a real
-// one, because it is wrapped.
+// bench is a router with in-memory stores and a GoChannel. The GoChannel is wrapped, so that the router treats it
+// as an external broker.
 type bench struct {
 	*router.Router
 	cfg    router.Config
@@ -67,7 +67,7 @@ func prepareBench(change ...func(*router.Config)) *bench {
 
 func (b *bench) subscriber() message.Subscriber { return wrapped{b.broker} }
 
-// start runs the router and returns a function that waits for its end.
+// start runs the router and returns a function that waits for Run to return.
 func (b *bench) start(t *testing.T, ctx context.Context) (stopped func() error) {
 	result := make(chan error, 1)
 	go func() { result <- b.Run(ctx) }()

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A14, A15, A16: what a mode cannot work with is refused at the start, all at once.
+// A14, A15, A16: startup reports all settings that conflict with a handler's mode.
 func TestA14_A15_ModeFaults(t *testing.T) {
 	b := newBench(t)
 	joiner := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
@@ -32,8 +32,7 @@ func TestA14_A15_ModeFaults(t *testing.T) {
 	}
 }
 
-// A12, A15: a handler in leased mode gets all of the router, on the embedded one as well: its failure
-// is retried, its second copy skipped.
+// A12, A15: a leased handler on the embedded router also gets retries and deduplication.
 func TestA12_A15_LeasedHandlerOnTheEmbeddedRouter(t *testing.T) {
 	b := newBench(t)
 	runs := make(chan error, 3)

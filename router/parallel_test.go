@@ -42,7 +42,7 @@ func (c *competing) Subscribe(ctx context.Context, _ string) (<-chan *message.Me
 					c.queue <- id
 				}
 			case <-ctx.Done():
-				out <- message.NewMessage("", nil) // the phantom of a channel that closes (A11)
+				out <- message.NewMessage("", nil) // the empty message that a closing AMQP channel produces (A11)
 				return
 			}
 		}
@@ -52,8 +52,7 @@ func (c *competing) Subscribe(ctx context.Context, _ string) (<-chan *message.Me
 
 func (*competing) Close() error { return nil }
 
-// A1, A4: n messages at a time under one consumer name; a duplicate on another subscription is
-// skipped.
+// A1, A4: Parallel handles n messages concurrently under one consumer name, so a duplicate on another subscription is skipped.
 func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 	configure := func(s message.Subscriber) message.Subscriber {
 		return router.Configure(s, router.SubscriberConfig{Consumer: "billing"})
@@ -106,7 +105,7 @@ func (w wide) WithInFlight(n int) message.Subscriber {
 	return w
 }
 
-// A subscriber that has many messages in flight by itself is subscribed once.
+// Parallel subscribes only once if the subscriber natively supports many messages in flight.
 func TestParallelWindow(t *testing.T) {
 	in, asked := make(chan *message.Message), make(chan int, 1)
 	b := newBench(t)
@@ -120,7 +119,7 @@ func TestParallelWindow(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// roomy is a subscriber that has as many messages in flight as batches need.
+// roomy is a subscriber that adapts its in-flight limit to the batch size.
 type roomy struct {
 	fake.Subscriber
 	asked chan int
@@ -131,7 +130,7 @@ func (r roomy) WithBatches(n int) message.Subscriber {
 	return r
 }
 
-// A batch handler tells its subscriber how large its batches are, through the router's own wrappers.
+// A batch handler passes its batch size to the subscriber, even through Configure.
 func TestBatchWindow(t *testing.T) {
 	in, asked := make(chan *message.Message), make(chan int, 2)
 	b := newBench(t)
@@ -150,7 +149,7 @@ func TestBatchWindow(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A14: what cannot work is refused at the start.
+// A14: startup rejects invalid uses of Parallel.
 func TestA14_ParallelFaults(t *testing.T) {
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	b := newBench(t)
@@ -166,7 +165,7 @@ func TestA14_ParallelFaults(t *testing.T) {
 	require.NoError(t, broker.Close())
 }
 
-// D5: when one subscription cannot be had the others are ended.
+// D5: if one subscription fails, the others are canceled.
 func TestD5_ParallelSubscribesAllOrNone(t *testing.T) {
 	broker := &competing{queue: make(chan string), refuse: 3}
 	_, err := router.Parallel(broker, 5).Subscribe(t.Context(), "in")

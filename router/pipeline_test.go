@@ -35,7 +35,7 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: b.inbox, Outbox: b.outbox, DeadLetterTopic: deadLetter.Topic, DeadLetterPublisher: deadLetter.Publisher,
 		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "plain" }},
-		Retry:       middleware.RetryConfig{Tries: 1}, // as the bench has it
+		Retry:       middleware.RetryConfig{Tries: 1}, // matches the bench's router
 	})
 	require.NoError(t, err)
 	plain := message.HandlerFunc(handler)
@@ -58,7 +58,7 @@ func middlewaresOnStack() (files []string) {
 		var frame runtime.Frame
 		frame, more = frames.Next()
 		dir, file := path.Split(frame.File)
-		if (path.Base(dir) == "middleware" || path.Base(dir) == "pipeline") && !strings.HasSuffix(dir, "/message/router/middleware/") { // that is Watermill's
+		if (path.Base(dir) == "middleware" || path.Base(dir) == "pipeline") && !strings.HasSuffix(dir, "/message/router/middleware/") { // exclude Watermill's middleware package
 			files = append(files, fmt.Sprint(file, ":", frame.Line))
 		}
 	}

@@ -14,17 +14,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// knowing is a subscriber that knows which deliveries are redeliveries.
+// knowing is a subscriber that identifies redeliveries.
 type knowing struct{ fake.Subscriber }
 
 func (knowing) Redelivered(msg *message.Message) bool { return msg.Metadata.Get("again") == "yes" }
 
-// knowingAround is the same around another subscriber.
+// knowingAround adds the Redelivered method of knowing to another subscriber.
 type knowingAround struct{ message.Subscriber }
 
 func (knowingAround) Redelivered(msg *message.Message) bool { return knowing{}.Redelivered(msg) }
 
-// countedInbox counts how often a row is staged, or tried to.
+// countedInbox counts the attempts to insert an inbox row.
 type countedInbox struct {
 	*inboxstore.Memory
 	begun *atomic.Int32
@@ -35,8 +35,8 @@ func (c countedInbox) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcom
 	return c.Memory.TryBegin(ctx, key)
 }
 
-// A4: what the subscriber or its configuration says of a delivery decides whether it is looked up
-// first, and changes no outcome.
+// A4: the subscriber or SubscriberConfig.Redelivered decides whether a message is looked up before the
+// transaction. The duplicate is skipped either way.
 func TestA4_RedeliveriesAreLookedUpFirst(t *testing.T) {
 	never := func(*message.Message) bool { return false }
 	configured := func(cfg router.SubscriberConfig) func(message.Subscriber) message.Subscriber {

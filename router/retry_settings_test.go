@@ -24,8 +24,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// B6: after its last pause a message is dead, with every failed delivery counted. An error may say so earlier, or ask for another
-// pause; and one subscriber may have a policy of its own.
+// B6: a message is dead when its retries are exhausted, or earlier if the error is permanent. Every failed
+// delivery is counted. A subscriber can override the router's policy.
 func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 	short := []time.Duration{time.Millisecond, time.Millisecond}
 	for _, test := range []struct {
@@ -77,7 +77,7 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 	}
 }
 
-// B6: the pause is the one that the error asks for.
+// B6: a RetryAfter error overrides the configured retry delay.
 func TestB6_RetryAfter(t *testing.T) {
 	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Retry.Tries = 3 })
 	in, runs := make(chan *message.Message), newRuns("m", map[string]int{"m": 1})
@@ -95,8 +95,8 @@ func TestB6_RetryAfter(t *testing.T) {
 	assert.Equal(t, []string{"m", "m"}, runs.got(), "it was not tried in between")
 }
 
-// B6: where nobody would deliver a message that the inbox keeps, the pause for which an error asks takes place in the process. A very long one
-// loses nothing.
+// B6: if the inbox cannot redeliver the message, the RetryAfter delay is spent in process. A very long delay does
+// not lose the message.
 func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*bench) message.Subscriber
@@ -142,7 +142,7 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 	})
 }
 
-// B6: how long accepted messages wait after a failure says nothing about those of a broker.
+// B6: the backoff settings for accepted messages do not apply to broker messages.
 func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
 		c.Accepted = inboxstore.SubscriberConfig{MinRetry: time.Millisecond, MaxRetry: time.Millisecond}
@@ -167,7 +167,7 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 	assert.Equal(t, "accepted of orders after 5", fmt.Sprint(dead[0].Envelope.Message.UUID, " of ", dead[0].Envelope.Topic, " after ", dead[0].Attempts))
 }
 
-// A14: the settings are checked at the start, each fault with its field.
+// A14: startup validates the retry settings, and each error names its field.
 func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	b := prepareBench(pauses(time.Second, -time.Second, 100*time.Hour), func(c *router.Config) { c.Retry.Aside = 7 })
 	_, err := router.New(b.cfg, nil)
@@ -182,7 +182,7 @@ func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	require.ErrorContains(t, own.Run(t.Context()), "SubscriberConfig.Retry.Tries must not be negative, got -1")
 }
 
-// A14: a setting that could have no effect is a fault, not a surprise on the day of the failure.
+// A14: startup rejects a setting that would have no effect, so that the mistake is found before a message fails.
 func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 	key := func(*message.Message) string { return "k" }
 	for text, c := range map[string]struct {
@@ -218,7 +218,7 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 	}
 }
 
-// B6: by default a message that always fails is dead after about two and a half hours, and costs the others nothing.
+// B6: by default, a message that always fails is dead after about two and a half hours. It does not delay other messages.
 func TestB6_DefaultPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()

@@ -19,14 +19,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// runs records what a handler got, and fails the first deliveries of some messages.
+// runs records the messages that a handler receives, and fails the first deliveries of some of them.
 type runs struct {
 	mu    sync.Mutex
 	order []string
 	fails map[string]int
-	after []string // the failing ones fail until these have run
+	after []string // the messages in fails keep failing until these have run
 	err   error
-	done  chan struct{} // closed when the last one is handled
+	done  chan struct{} // closed when the message named by last is handled
 	last  string
 }
 
@@ -59,12 +59,12 @@ func pauses(all ...time.Duration) func(*router.Config) {
 	return func(c *router.Config) { c.Retry.Pauses = all }
 }
 
-// manyPauses are enough for a message that fails until others have run, however slow the machine.
+// manyPauses configures enough retries for a message that fails until others have run, even on a slow machine.
 func manyPauses(c *router.Config) {
 	c.Retry.Pauses = slices.Repeat([]time.Duration{20 * time.Millisecond}, 3000)
 }
 
-// B6: a failed message waits in the inbox, and comes again when its pause is over; the others are handled meanwhile, in every mode.
+// B6: in every mode, a failed message waits in the inbox for its retry while other messages are handled.
 func TestB6_FailedMessageStepsAside(t *testing.T) {
 	for _, mode := range []string{"transactional", "leased", "batch"} {
 		t.Run(mode, func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 			}
 			stopped := b.start(t, t.Context())
 			var sent []*message.Message
-			for _, id := range []string{"fails", "a", "b"} { // in flight together: this subscription keeps no order
+			for _, id := range []string{"fails", "a", "b"} { // concurrent deliveries show that the subscription is unordered
 				msg := message.NewMessage(id, []byte("{}"))
 				sent = append(sent, msg)
 				in <- msg
@@ -112,7 +112,7 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 	}
 }
 
-// B6: a subscriber that hands on one message after the other holds the failed one in its place, and its order is kept.
+// B6: if the subscriber delivers one message at a time, a failed message is retried in place, which preserves the order.
 func TestB6_FailedMessageOfAPartition(t *testing.T) {
 	for _, aside := range []router.Switch{router.Auto, router.Off} {
 		t.Run(aside.String(), func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 	}
 }
 
-// B6: told so, the message waits in the inbox there too.
+// B6: with Retry.Aside on, a failed message waits in the inbox even if the subscriber delivers one message at a time.
 func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 	b := newBench(t, manyPauses, func(c *router.Config) { c.Retry.Aside = router.On })
 	p, runs := fake.NewPartition("a", "b", "c"), newRuns("a", map[string]int{"a": 3})
@@ -142,7 +142,7 @@ func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 	assert.Equal(t, 3, p.Deliveries(), "each was acknowledged at once")
 }
 
-// B6: a message that is held in its place lets others pass as soon as it turns out that they wait for it.
+// B6: a message that waits in place for its retry moves to the inbox as soon as the subscriber delivers another message.
 func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 	b := newBench(t, pauses(time.Hour))
 	in, runs := make(chan *message.Message), newRuns("b", map[string]int{"a": 1})
@@ -161,7 +161,7 @@ func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 	assert.EqualValues(t, 1, stored.Waiting)
 }
 
-// B6: each try gets the message as it was delivered, whatever the last one has made of its payload.
+// B6: each retry receives the original payload, even if the handler modified it in place.
 func TestB6_PayloadThatAHandlerChangesInItsPlace(t *testing.T) {
 	b := newBench(t, pauses(time.Millisecond, time.Millisecond), func(c *router.Config) { c.Retry.Tries = 2 })
 	got, runs := make(chan string, 10), 0
@@ -182,7 +182,8 @@ func TestB6_PayloadThatAHandlerChangesInItsPlace(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// B6: with an ordering key, too, a delivery is held while the store is away: nacked, a broker might drop it.
+// B6: a message with an ordering key also stays unacked while the store is unavailable, because the broker might
+// drop it after a nack.
 func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 	var away *awayInbox
 	b := newBench(t, func(c *router.Config) {
@@ -209,7 +210,7 @@ func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 	assert.False(t, b.handled(t, "h", "n"), "an earlier message of its key may wait")
 }
 
-// awayInbox does not answer the first question for a key.
+// awayInbox fails the first call of Behind.
 type awayInbox struct {
 	*inboxstore.Memory
 	asked atomic.Int64
@@ -222,7 +223,7 @@ func (a *awayInbox) Behind(ctx context.Context, p inbox.Postponed) (kept, waits 
 	return a.Memory.Behind(ctx, p)
 }
 
-// B6: with an ordering key only the later messages of that key wait for the failed one.
+// B6: a failed message delays only later messages with the same ordering key.
 func TestB6_OrderingKeyWaitsForItsFailedMessage(t *testing.T) {
 	b := newBench(t, manyPauses)
 	p := fake.NewPartition("x0", "x1", "y0", "x2", "y1")

@@ -17,8 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A6: two services on one database have handlers of one name, and each handles every event; what was handled before
-// the services had names is not handled anew.
+// A6: two services that share a database and a handler name each handle every event. Messages processed before
+// Service was set are not handled again.
 func TestA6_ServicesOnOneDatabase(t *testing.T) {
 	db := openSQLite(t)
 	isNew := false
@@ -53,7 +53,7 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 	require.EqualValues(t, 0, run("statistics", "a", "b"))
 }
 
-// A12: with a service's name, too, the error says what a middleware has forgotten that copies the message.
+// A12: if a middleware copies a message without its context, the error names the fix even when Service is set.
 func TestA12_MiddlewareThatForgetsTheContextOfAService(t *testing.T) {
 	work := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite)
 	b := newBench(t, func(c *router.Config) {

@@ -19,8 +19,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// allAtOnce lets a handler have the messages while it is at another one, so that they share a transaction, and returns what was published when
-// all have their answer. The handler sees the number of the transaction.
+// allAtOnce delivers the messages while the handler is blocked, so that they share a transaction. It waits for
+// their acks and returns the published messages. The handler receives the sequence number of its transaction.
 func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg *message.Message, transaction int) ([]*message.Message, error)) (*bench, []*message.Message) {
 	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Inbox = atOnce{c.Inbox.(*inboxstore.Memory)} })
 	in, free := make(chan *message.Message), make(chan bool)
@@ -63,14 +63,15 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 	for _, msg := range sent {
 		receive(t, msg.Acked())
 	}
-	time.Sleep(time.Minute) // the forwarder's
+	time.Sleep(time.Minute) // let the forwarder publish
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	synctest.Wait()
 	return b, published
 }
 
-// A21: what handlers return goes on in the trace, and with the baggage, of their own message. One from a program without traces has none.
+// A21: a returned message inherits the trace and baggage of its incoming message. The output of an untraced
+// message inherits nothing from the others.
 func TestA21_OutputHasTheTraceAndBaggageOfItsMessage(t *testing.T) {
 	before := otel.GetTextMapPropagator()
 	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
@@ -109,7 +110,8 @@ func TestA21_OutputHasTheTraceAndBaggageOfItsMessage(t *testing.T) {
 	}
 }
 
-// A5, A21: a message whose output the outbox refuses fails by itself. It is looked for once, and its neighbours go on sharing.
+// A5, A21: if the outbox rejects a handler's output, only that message fails. The others are retried once, in a
+// shared transaction.
 func TestA5_A21_RefusedOutputIsItsMessagesFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all []*message.Message
@@ -135,7 +137,7 @@ func TestA5_A21_RefusedOutputIsItsMessagesFault(t *testing.T) {
 	})
 }
 
-// A4, A21: what has failed before comes from the inbox by itself, in another process too.
+// A4, A21: a retry from the inbox runs in a separate transaction, even after a restart.
 func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, pauses(time.Hour, time.Hour), func(c *router.Config) { c.Retry.Aside = router.On })
@@ -165,7 +167,7 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 		in, stop := start()
 		bad := message.NewMessage("bad", []byte("{}"))
 		in <- bad
-		receive(t, bad.Acked()) // it waits for its next try in the inbox
+		receive(t, bad.Acked()) // the message waits in the inbox for its retry
 		stop()
 
 		in, stop = start()

@@ -25,7 +25,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// atOnce is an inbox that stages the rows of all messages of a transaction first, as that of Postgres does.
+// atOnce inserts the inbox rows of a shared transaction before any handler runs, like the Postgres store.
 type atOnce struct{ *inboxstore.Memory }
 
 func (a atOnce) TryBeginShared(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, func(context.Context) error, error) {
@@ -40,13 +40,13 @@ func TestA3_A21_C12_HandlerWhoseMessagesShareTransactions(t *testing.T) {
 	})
 }
 
-// A3, A21, C12: the messages of an ordinary handler that are ready share a transaction, in their order. Each has its own context and
-// answer; what they return is staged together, each in its own trace; and one that fails waits for its next try by itself.
+// A3, A21, C12: waiting messages share a transaction, in delivery order. Each has its own context and ack. Their
+// output is enqueued together, each message in its own trace. A failed message is retried individually.
 func messagesShare(t *testing.T, change func(*router.Config)) {
 	before := otel.GetTextMapPropagator()
 	otel.SetTextMapPropagator(propagation.TraceContext{})
 	t.Cleanup(func() { otel.SetTextMapPropagator(before) })
-	synctest.Test(t, func(t *testing.T) { // it knows when everything waits
+	synctest.Test(t, func(t *testing.T) { // synctest.Wait detects when all messages are queued
 		b := newBench(t, pauses(time.Hour), change)
 		in, free := make(chan *message.Message), make(chan bool)
 		traceOf := func(id string) trace.TraceID { return trace.TraceID{id[0]} }
@@ -71,7 +71,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 				if msg.UUID == "wrong" {
 					err = errors.Join(err, errPlanned)
 				}
-				if msg.UUID == "b" { // hands the message on
+				if msg.UUID == "b" { // return the incoming message
 					msg.UUID = "re b"
 					outboxstore.SetOrderingKey(msg, "customer 7")
 					return []*message.Message{msg}, err
@@ -86,7 +86,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 			msg := message.NewMessage(id, []byte("{}"))
 			sent = append(sent, msg)
 			in <- msg
-			synctest.Wait() // the first one is being handled, and the others are in line
+			synctest.Wait() // the first message blocks the handler, so the others queue up
 		}
 		close(free)
 		for _, msg := range sent {
@@ -121,7 +121,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 	})
 }
 
-// A14: what cannot share a transaction is refused at the start.
+// A14: startup rejects an invalid Batch and settings that conflict with Batch.
 func TestA14_FaultsOfBatch(t *testing.T) {
 	for text, cfg := range map[string]router.SubscriberConfig{
 		"Batch must be between 1 and 1000, got 1001": {Batch: 1001},
@@ -142,8 +142,8 @@ func TestA14_FaultsOfBatch(t *testing.T) {
 	}
 }
 
-// A4, A21: what came before may have failed or ended the process, or be in the hands of another delivery: it is looked up, and has a
-// transaction of its own.
+// A4, A21: a redelivered message is looked up first and gets a separate transaction. Its earlier delivery may have
+// failed, crashed the process, or still be running.
 func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 	b := newBench(t)
 	in, entered := make(chan *message.Message), make(chan bool, 10)
@@ -177,7 +177,7 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// The start names the handlers that would win, unless somebody has decided.
+// Startup logs the handlers that could benefit from shared transactions and have not set Batch.
 func TestStartSaysWhoseMessagesCouldShare(t *testing.T) {
 	b := newBench(t)
 	parallel := func() message.Subscriber { return router.Parallel(b.subscriber(), 2) }

@@ -24,7 +24,7 @@ func (unreachable) Connect(context.Context) (driver.Conn, error) {
 }
 func (unreachable) Driver() driver.Driver { return nil }
 
-// A14: a router does not take messages that it could not handle.
+// A14: startup fails if the database is unavailable, so the router consumes no messages that it cannot handle.
 func TestA14_DatabaseThatIsAwayFailsTheStart(t *testing.T) {
 	db := sql.OpenDB(unreachable{})
 	defer db.Close()
@@ -34,7 +34,7 @@ func TestA14_DatabaseThatIsAwayFailsTheStart(t *testing.T) {
 	require.ErrorContains(t, r.Run(t.Context()), "the database is unavailable: connection refused")
 }
 
-// A14: a handler whose settings contradict the router's.
+// A14: startup rejects a handler that lacks a required inbox or publish topic.
 func TestA14_HandlerThatNeedsWhatTheRouterLacks(t *testing.T) {
 	without := newBench(t, func(c *router.Config) { c.Inbox = nil })
 	without.AddConsumerHandler("h", "in", router.Configure(without.subscriber(), router.SubscriberConfig{EnableInbox: router.On}), nothing)
@@ -45,7 +45,7 @@ func TestA14_HandlerThatNeedsWhatTheRouterLacks(t *testing.T) {
 	require.ErrorContains(t, nowhere.Run(t.Context()), `handler "h" has a publisher but no publish topic`)
 }
 
-// A10: messages that are staged here and forwarded nowhere are warned of; a forwarder elsewhere is fine.
+// A10: an outbox without a Publisher only logs a warning, because the forwarder may run in another process.
 func TestA10_OutboxWithoutAForwarderIsWarnedOf(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Publisher = nil })
 	b.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
@@ -55,7 +55,7 @@ func TestA10_OutboxWithoutAForwarderIsWarnedOf(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A10: where a handler's messages could only be lost the start says so; one that never returns any is fine.
+// A10: a publish topic without an outbox or publisher only logs a warning, because the handler may never return messages.
 func TestA10_PublishTopicWithoutAnOutboxIsWarnedOf(t *testing.T) {
 	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
@@ -65,7 +65,7 @@ func TestA10_PublishTopicWithoutAnOutboxIsWarnedOf(t *testing.T) {
 	require.NoError(t, stopped())
 }
 
-// A14, A20: Close does not wait for a database that says nothing while the router starts.
+// A14, A20: Close does not wait for an unresponsive database during startup.
 func TestA14_A20_CloseWhileTheDatabaseIsSilent(t *testing.T) {
 	asked := make(chan bool, 1)
 	work := uow.New(deaf{uow.SQLX(openSQLite(t)), asked}, dialect.SQLite)

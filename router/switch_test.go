@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// A13: the text forms parse from JSON, flags and the environment, and nothing else does.
+// A13: ParseSwitch accepts only the documented values, ignoring case and surrounding spaces.
 func TestA13_SwitchTextForms(t *testing.T) {
 	for text, want := range map[string]router.Switch{
 		"auto": router.Auto, "": router.Auto, "on": router.On, "TRUE": router.On, " On ": router.On,
@@ -47,7 +47,7 @@ func TestA13_SwitchFromJSONAndFlags(t *testing.T) {
 	require.Equal(t, router.On, cfg.D)
 }
 
-// D6: every way in reads a text alike, and what is refused comes back cut and clean.
+// D6: ParseSwitch, Set and JSON decoding agree. The error for invalid input is short and valid UTF-8.
 func FuzzD6_Switch(f *testing.F) {
 	for _, text := range []string{"auto", "", " On\t", "FALSE", "true", "null", "yes", "\x00", "\xff", "o\u212a", strings.Repeat("on", 1000)} {
 		f.Add(text)

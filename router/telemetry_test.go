@@ -18,8 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// C12: one trace leads from the producer through the outbox and the broker into the handler. And while the
-// router runs, and no longer, it shows how much its stores hold.
+// C12: one trace covers the producer, the outbox, the broker and the handler. The backlog gauges are reported only
+// while the router runs.
 func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))

@@ -24,7 +24,8 @@ func subscribeUnreadable(ctx context.Context, topic string) (<-chan *message.Mes
 	return fake.Prefetched(msg).Subscribe(ctx, topic)
 }
 
-// A11: who reads the dead-letter topic can read what it gets, also from a broker in the process that keeps contexts.
+// A11: the dead letter of an unreadable message reaches its consumer, even through an in-process broker that
+// preserves contexts.
 func TestA11_UnreadableMessageAsDeadLetter(t *testing.T) {
 	letters := gochannel.NewGoChannel(gochannel.Config{PreserveContext: true, Persistent: true}, nil)
 	work := uow.NewMemory()

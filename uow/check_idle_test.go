@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// atOnce has n transactions open at a time.
+// atOnce holds n transactions open simultaneously.
 func atOnce(t *testing.T, ctx context.Context, work *uow.UnitOfWork, n int) {
 	require.NoError(t, work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		if n > 1 {
@@ -23,11 +23,11 @@ func atOnce(t *testing.T, ctx context.Context, work *uow.UnitOfWork, n int) {
 	}))
 }
 
-// A pool that goes on closing what the next transactions need is warned of, once and with the remedy. One that keeps enough, and one of
-// a service that is idle now and then, are not.
+// A pool that keeps closing and reopening connections causes one warning, with the fix. There is no warning if the
+// pool retains enough idle connections or the load is only occasional.
 func TestIdleConnectionsThatAreClosed(t *testing.T) {
 	for name, test := range map[string]struct {
-		open, idle, bursts int // in five seconds
+		open, idle, bursts int // bursts is per five seconds
 		pause              time.Duration
 		remedy             string
 	}{
@@ -38,7 +38,7 @@ func TestIdleConnectionsThatAreClosed(t *testing.T) {
 		"hardly ever at work": {16, 2, 1, 0, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // its clock stands still while anybody works
+			synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 				db, err := sqlx.Open("sqlite", "file:"+t.TempDir()+"/test.db")
 				require.NoError(t, err)
 				defer db.Close()

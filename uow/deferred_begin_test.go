@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// pipeliner is a database that notes what it is asked for.
+// pipeliner is a fake database that records its calls.
 type pipeliner struct {
 	asked                       []string
 	reserving, beginning, query error
@@ -76,7 +76,7 @@ func (c *pipelinedConn) Query(_ context.Context, query string, _ ...any) (uow.Ro
 func (c *pipelinedConn) Commit(context.Context) error   { c.p.note("commit"); return nil }
 func (c *pipelinedConn) Rollback(context.Context) error { c.p.note("rollback"); return nil }
 
-// stage is the first statement of a store.
+// stage simulates a store's first statement in a transaction.
 func stage(ctx context.Context, work *uow.UnitOfWork) error {
 	conn, err := work.Conn(ctx)
 	if err == nil {
@@ -136,8 +136,8 @@ func TestH6_BeginTravelsWithTheFirstStatementOfAStore(t *testing.T) {
 	require.Equal(t, []string{"reserve", "release"}, p.asked)
 }
 
-// A19: a transaction that cannot begin is that and nothing else, whoever finds out, and whatever the
-// function makes of it.
+// A19: Do reports a failed deferred BEGIN as a begin error, whichever call triggered it, and even if the callback
+// swallows the error.
 func TestA19_FailureToBeginIsDos(t *testing.T) {
 	for name, fn := range map[string]func(ctx context.Context, work *uow.UnitOfWork) error{
 		"by a statement": stage,

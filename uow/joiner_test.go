@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A16: an error says whether the joined transaction is of any use still. An error of the function's
-// own leaves it usable; one that was ended, or that cannot go back, is lost.
+// A16: Join returns an OpError if the transaction has ended or cannot be rolled back to the savepoint. An ordinary
+// error from the callback leaves the transaction usable.
 func TestA16_JoinSaysWhetherTheTransactionIsLost(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db"))
 	require.NoError(t, err)

@@ -22,14 +22,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// counted is a driver that can do nothing but prepare, so that database/sql prepares whatever is not
-// prepared already, and every one is counted.
+// counted is a driver that counts Prepare calls. It cannot execute queries directly, so database/sql has to
+// prepare every statement.
 type counted struct {
 	dsn string
 
 	mu       sync.Mutex
 	prepared map[string]int
-	stale    error // the answer to the next statement
+	stale    error // returned by the next Exec
 }
 
 func (c *counted) Driver() driver.Driver { return &sqlite.Driver{} }
@@ -194,7 +194,7 @@ func TestD3_StatementThatCannotBePreparedHindersNobody(t *testing.T) {
 	require.NoError(t, execute(t, work, insertName, 1))
 }
 
-// A16: the caller's transaction may be one of another *sql.DB on the same database.
+// A16: the joined transaction may belong to another *sql.DB for the same database.
 func TestA16_JoinedTransactionOfAnotherPool(t *testing.T) {
 	c, db := openCounted(t)
 	work := uow.New(uow.SQL(db), dialect.SQLite)

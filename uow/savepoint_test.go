@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A16: a unit of work that fails takes everything back, whatever was joined inside it.
+// A16: a failed unit of work rolls back all its writes, even after a nested Join has failed.
 func TestA16_FailedJoinInsideAFailedPart(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db"))
 	require.NoError(t, err)
@@ -56,7 +56,7 @@ func TestC9_HookThatPanics(t *testing.T) {
 	require.Equal(t, 2, called)
 }
 
-// A context that is kept longer than its unit of work carries nothing any more.
+// Using a context after its unit of work has ended returns ErrEnded.
 func TestA3_ContextKeptAfterTheEnd(t *testing.T) {
 	work := uow.NewMemory()
 	var kept context.Context

@@ -14,14 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// MySQLError has the name and the field of the driver's.
+// MySQLError mimics the MySQL driver's error, with the same type name and Number field.
 type MySQLError struct{ Number uint16 }
 
 func (e *MySQLError) Error() string { return fmt.Sprint("Error ", e.Number) }
 
 var errDuplicate = fmt.Errorf("wrapped: %w", &MySQLError{1062})
 
-// steps is a database that notes what it is sent. A statement fails as often as fail says.
+// steps is a fake database that records statements. Each statement fails fail[statement] times.
 type steps struct {
 	uow.Beginner
 	sent []string
@@ -107,7 +107,7 @@ func TestStepsFollowTheirRows(t *testing.T) {
 	}), "uses $2 but received 1 arguments")
 }
 
-// A row that is committed between two steps makes them begin anew, and not for ever.
+// If a conflicting row is committed between two steps, the steps restart, a limited number of times.
 func TestStepsBeginAnew(t *testing.T) {
 	const look, insert = "SELECT 1 INTO @new", "INSERT INTO t SELECT @new"
 	for fails, want := range map[int]int{0: 2, 1: 4, 4: 10, 5: 10} {

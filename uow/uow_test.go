@@ -23,8 +23,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// What every unit of work promises is in tests/storetest; here is what concerns database/sql and
-// sqlx, and the arguments.
+// The guarantees of every unit of work are tested in tests/storetest. The tests here cover database/sql, sqlx and
+// argument validation.
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -65,7 +65,7 @@ func TestA16_TxGivesTheTypeItIsAskedFor(t *testing.T) {
 		require.NoError(t, err)
 		require.Same(t, extended.Tx, plain)
 		_, err = extended.NamedExec(`INSERT INTO effects VALUES (:name)`, map[string]any{"name": "named"})
-		return err // the handler's own sqlx works in full, with the driver's kind of placeholders
+		return err // NamedExec needs the transaction to know the driver's placeholder style
 	}))
 	require.Equal(t, 1, count(t, db))
 	require.NoError(t, uow.New(uow.SQL(db.DB), dialect.SQLite).Do(t.Context(), func(ctx context.Context) error {
@@ -78,7 +78,7 @@ func TestA16_TxGivesTheTypeItIsAskedFor(t *testing.T) {
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 }
 
-// owned is a transaction that its owner ends.
+// owned is a transaction that the caller commits or rolls back.
 type owned interface {
 	Commit() error
 	Rollback() error
@@ -122,8 +122,7 @@ func TestA16_JoinOfTheCallersTransaction(t *testing.T) {
 	}
 }
 
-// C30 (golang/go#22976): whoever waits for a connection must neither get nor keep one once its
-// context has ended.
+// A caller that is canceled while it waits for a connection must not acquire or leak a connection. See golang/go#22976.
 func TestA5_ContextThatEndsWhileWaitingForAConnection(t *testing.T) {
 	db := open(t)
 	db.SetMaxOpenConns(1)
@@ -171,9 +170,9 @@ func TestA8_A19_ClassOfAnError(t *testing.T) {
 	require.Equal(t, dialect.Other, work.Class(nil))
 }
 
-// D4: a unit of work that somebody has forgotten to make, or whose fault he has overlooked, answers with an error that says what to do.
+// D4: the methods of a nil, zero or misconfigured unit of work return an error that names the fix.
 func TestD4_UnitsOfWorkThatWereNotMade(t *testing.T) {
-	silent := []string{"KeepTables"} // without a transaction there is nothing to look for
+	silent := []string{"KeepTables"} // has nothing to check without a transaction
 	for remedy, works := range map[string][]*uow.UnitOfWork{
 		"pass uow.SQL(db)":  {nil, new(uow.UnitOfWork), uow.New(nil, dialect.SQLite)},
 		"pass an open *sql": {uow.New(uow.SQL(nil), dialect.SQLite), uow.New(uow.SQLX(nil), dialect.SQLite)},
@@ -197,7 +196,7 @@ func TestD4_UnitsOfWorkThatWereNotMade(t *testing.T) {
 	}
 }
 
-// D4: a statement that nobody uses is no reason to refuse a dialect, but the start tells of it.
+// D4: an unknown statement name in a dialect causes a startup warning, not an error.
 func TestD4_MistypedStatementIsWarnedOf(t *testing.T) {
 	d := dialect.SQLite
 	d.SQL = fstest.MapFS{"fence.sql": {Data: []byte("-- name: fence_leger\nSELECT 1")}}

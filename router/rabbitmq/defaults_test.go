@@ -6,7 +6,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 )
 
-// The defaults that the manual gives are those that a configuration gets.
+// The documented defaults must match the code.
 func TestDocumentedDefaults(t *testing.T) {
 	var subscriber SubscriberConfig
 	subscriber.setDefaults()

@@ -31,7 +31,7 @@ func unmarshal(t require.TestingT, d amqp.Delivery) *message.Message {
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-// D6: a header of any AMQP type becomes text that says the same.
+// D6: a header of any AMQP type is converted to equivalent text.
 func TestD6_HeadersOfEveryType(t *testing.T) {
 	headers := amqp.Table{
 		"nothing": nil, "text": "plain", "bytes": []byte("plain"), "binary": []byte{0xff, 0}, "nul": "a\x00b", "yes": true,
@@ -58,7 +58,7 @@ func TestD6_HeadersOfEveryType(t *testing.T) {
 	require.Len(t, msg.Metadata, len(headers))
 }
 
-// A1: the id is Watermill's header, else the message-id property.
+// A1: the ID comes from Watermill's header, with the message-id property as the fallback.
 func TestA1_IdOfAMessage(t *testing.T) {
 	header := wmamqp.DefaultMessageUUIDHeaderKey
 	require.Equal(t, "header", unmarshal(t, amqp.Delivery{Headers: amqp.Table{header: "header"}, MessageId: "property"}).UUID)
@@ -72,8 +72,8 @@ func TestA1_IdOfAMessage(t *testing.T) {
 	require.Equal(t, "2", own.Metadata[header])
 }
 
-// C2: what the outbox knows of a message reaches the broker as its properties, and what came in as
-// properties goes out as properties, without what the broker wrote.
+// C2: outbox metadata is published as AMQP properties. Received properties are republished as properties, without
+// the fields that the broker added.
 func TestC2_PropertiesInAndOut(t *testing.T) {
 	in := amqp.Delivery{
 		MessageId: "m", CorrelationId: "c", ContentType: "text/plain", ContentEncoding: "gzip", Type: "t", AppId: "app", ReplyTo: "r",
@@ -108,12 +108,11 @@ func TestC2_PropertiesInAndOut(t *testing.T) {
 	require.Equal(t, "shop", out.Headers[outboxstore.MetadataSource], "the metadata arrives as it was sent, too")
 }
 
-// Whatever a foreign producer sends can be sent on, so that no message is stuck between its queue and
-// the one for dead letters.
+// Any message from a third-party producer can be republished, so that dead-lettering cannot get stuck on it.
 func TestD6_ForeignPropertiesAreSentOn(t *testing.T) {
 	binary := string([]byte{0xff, 0, 1})
 	in := amqp.Delivery{
-		MessageId: "m", CorrelationId: strings.Repeat(binary, 80), Timestamp: time.UnixMilli(noon.UnixMilli() * 1000), // meant as milliseconds
+		MessageId: "m", CorrelationId: strings.Repeat(binary, 80), Timestamp: time.UnixMilli(noon.UnixMilli() * 1000), // the producer sent milliseconds instead of seconds
 		Headers: amqp.Table{"CC": []any{"copy"}, "amqp.priority": "high", "amqp.redelivered": true, "base64": "base64:eA=="},
 	}
 	msg := unmarshal(t, in)
@@ -130,7 +129,6 @@ func TestD6_ForeignPropertiesAreSentOn(t *testing.T) {
 	require.NotContains(t, out.Headers, "CC", "its copies were sent already")
 }
 
-// A dead letter does not expire, whatever the message would have.
 func TestDeadLettersDoNotExpire(t *testing.T) {
 	msg := unmarshal(t, amqp.Delivery{MessageId: "m", Expiration: "1000"})
 	out, err := rabbitmq.Marshaler{}.Marshal(msg)
@@ -142,7 +140,7 @@ func TestDeadLettersDoNotExpire(t *testing.T) {
 	require.Empty(t, out.Expiration)
 }
 
-// What AMQP cannot have is an error that names it.
+// Metadata that AMQP cannot represent causes a descriptive error.
 func TestC6_InvalidMessagesAreRefused(t *testing.T) {
 	long := strings.Repeat("x", 256)
 	for key, value := range map[string]string{
@@ -158,7 +156,7 @@ func TestC6_InvalidMessagesAreRefused(t *testing.T) {
 			require.ErrorContains(t, err, key)
 		}
 	}
-	many := message.NewMessage("id", nil) // as many as an outbox takes; each header costs more than its text
+	many := message.NewMessage("id", nil) // within the outbox's limit, but AMQP adds overhead to each header
 	for i := range outboxstore.MaxMetadata / 4 {
 		many.Metadata.Set(fmt.Sprintf("%04x", i), "")
 	}
@@ -166,7 +164,7 @@ func TestC6_InvalidMessagesAreRefused(t *testing.T) {
 	require.ErrorIs(t, err, rabbitmq.ErrInvalid)
 }
 
-// A message that was received and is sent on arrives as it was received.
+// Republishing a received message does not change it.
 func TestD6_RoundTrip(t *testing.T) {
 	word := rapid.StringN(0, 20, 60)
 	value := rapid.OneOf(word.AsAny(), rapid.Int64().AsAny(), rapid.Bool().AsAny(), rapid.SliceOf(rapid.Byte()).AsAny(), rapid.Float64().AsAny(),
@@ -219,8 +217,7 @@ func requireText(t require.TestingT, msg *message.Message) {
 	}
 }
 
-// D6: whatever a broker yields, nothing fails, the metadata is text that every database keeps, and the
-// message can be sent on.
+// D6: every delivery can be unmarshaled and republished, and its metadata is text that every database can store.
 func FuzzD6_Unmarshal(f *testing.F) {
 	f.Add("id", "key", "value", []byte("bytes"), int64(1), 1.5, `{"a":[1,{"b":null}]}`)
 	f.Add("", "x-death", "\x00\xff", []byte{0xff}, int64(-1), math.Inf(-1), `[[[[]]]]`)
@@ -241,7 +238,7 @@ func FuzzD6_Unmarshal(f *testing.F) {
 	})
 }
 
-// table is JSON as AMQP has it.
+// table converts decoded JSON to AMQP tables and arrays.
 func table(tree any) any {
 	switch v := tree.(type) {
 	case map[string]any:

@@ -21,8 +21,8 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 type suiteTest func(t *testing.T, tCtx tests.TestContext, open tests.PubSubConstructor)
 
-// Watermill's own suite for publishers and subscribers, test by test, because it skips what does not
-// apply: RabbitMQ keeps no messages that were consumed, and its restart has a test of its own.
+// The tests of Watermill's Pub/Sub suite are listed individually, to omit those that it would skip. RabbitMQ does
+// not retain consumed messages, and broker restarts are tested separately.
 var (
 	suite = map[string]suiteTest{
 		"PublishSubscribe": tests.TestPublishSubscribe, "ConcurrentSubscribe": tests.TestConcurrentSubscribe,
@@ -31,7 +31,7 @@ var (
 		"ContinueAfterErrors": tests.TestContinueAfterErrors, "PublisherClose": tests.TestPublisherClose,
 		"Topic": tests.TestTopic, "MessageCtx": tests.TestMessageCtx, "SubscribeCtx": tests.TestSubscribeCtx,
 	}
-	// With one message in flight the order is kept.
+	// These tests depend on ordering, so they need a single message in flight.
 	suiteInOrder = map[string]suiteTest{"PublishSubscribeInOrder": tests.TestPublishSubscribeInOrder, "NoAck": tests.TestNoAck}
 )
 
@@ -46,7 +46,7 @@ func TestWatermillsSuite(t *testing.T) {
 	}
 	for round := range rounds {
 		for name, cfg := range map[string]wmamqp.Config{"fan-out": pubSubConfig("test"), "queue": wmamqp.NewDurableQueueConfig(url)} {
-			// Publisher and subscriber do the same on both: the one with thousands of messages, the other with hundreds.
+			// Both topologies use the same code, so fan-out runs with hundreds of messages instead of thousands.
 			short := name == "fan-out" && !full
 			run := func(test string, fn suiteTest, inFlight int, features tests.Features) {
 				t.Run(fmt.Sprintf("%s/%s/%d", name, test, round), func(t *testing.T) {
@@ -78,7 +78,7 @@ func pubSub(t *testing.T, cfg wmamqp.Config, inFlight int) (message.Publisher, m
 	require.NoError(t, err)
 	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: inFlight, CloseTimeout: 100 * time.Millisecond}, watermill.NopLogger{})
 	require.NoError(t, err)
-	t.Cleanup(func() { // some tests of the suite leave one open
+	t.Cleanup(func() { // some tests of the suite do not close both
 		require.NoError(t, publisher.Close())
 		require.NoError(t, subscriber.Close())
 	})

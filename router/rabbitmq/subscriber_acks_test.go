@@ -12,17 +12,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// broker settles tags as RabbitMQ does, and is strict about what a client may say.
+// broker is a fake that settles delivery tags like RabbitMQ and records protocol violations.
 type broker struct {
 	mu          sync.Mutex
 	outstanding map[uint64]bool
 	acked       map[uint64]bool
 	nacked      map[uint64]bool
 	frames      int
-	wrong       []uint64 // what a client may not say
+	wrong       []uint64 // tags that the client used incorrectly
 }
 
-// newBroker has delivered n messages.
+// newBroker returns a broker with n unacked deliveries.
 func newBroker(n int) *broker {
 	b := &broker{outstanding: map[uint64]bool{}, acked: map[uint64]bool{}, nacked: map[uint64]bool{}}
 	for tag := range uint64(n) {
@@ -66,8 +66,7 @@ func (b *broker) take(tag uint64, settled map[uint64]bool) {
 	settled[tag] = true
 }
 
-// A4: in whatever order messages are settled, each is acknowledged or given back as its handler said,
-// once, and none before.
+// A4: each message is acked or requeued exactly once, as its handler decided, in whichever order the handlers finish.
 func TestA4_AcksInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 60).Draw(t, "messages")
@@ -102,7 +101,7 @@ func TestA4_AcksInAnyOrder(t *testing.T) {
 	})
 }
 
-// A4: nothing is acknowledged that was not, however many before and behind it are.
+// A4: a cumulative ack never covers a message that is still being handled.
 func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 	const n = 100
 	b := newBroker(n)
@@ -120,7 +119,7 @@ func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 	require.Empty(t, b.wrong)
 }
 
-// What is settled in order goes in few frames.
+// Consecutive acks are sent in one frame.
 func TestAcksAreBatched(t *testing.T) {
 	b := newBroker(1000)
 	a := &acks{channel: b, window: 1000, open: map[uint64]struct{}{}, wake: make(chan struct{}, 1)}
@@ -133,7 +132,7 @@ func TestAcksAreBatched(t *testing.T) {
 	require.Empty(t, b.outstanding)
 }
 
-// What lies behind a message that is still being handled waits a moment, however much is settled meanwhile.
+// An ack behind an unfinished message is delayed only briefly. Further acks do not extend that delay.
 func TestAcksBehindASlowMessageDoNotWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBroker(100)

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// seeing remembers what it has to read.
+// seeing is a marshaler that records the delivery that it unmarshals.
 type seeing struct {
 	Marshaler
 	seen *amqp.Delivery
@@ -21,7 +21,7 @@ func (s seeing) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	return s.Marshaler.Unmarshal(d)
 }
 
-// D6: a message that is read again is the one that came, headers of every type included.
+// D6: reread restores the original delivery, including headers of every type.
 func TestD6_RereadAsItCame(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	came := amqp.Delivery{

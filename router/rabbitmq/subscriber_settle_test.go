@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A6, A20: what is given back again and again, because its first handler runs on, takes an hour to use up the 20 deliveries
-// that a quorum queue has by default.
+// A6, A20: a duplicate is requeued repeatedly while the first handler is still running. With backoff, it takes
+// over an hour to reach a quorum queue's default limit of 20 deliveries.
 func TestA6_A20_GivenBackComesLaterEachTime(t *testing.T) {
 	require.Equal(t, time.Second, redeliveryDelay(nil))
 	total := time.Duration(0)

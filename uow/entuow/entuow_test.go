@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var errPlanned = errors.New("planned failure")
 
-// bench is a client with the unit of work that it works in.
+// bench is an ent client and its unit of work.
 type bench struct {
 	*ent.Client
 	drv  entdialect.Driver
@@ -35,7 +35,7 @@ type bench struct {
 	work *uow.UnitOfWork
 }
 
-// each runs a test on both databases, and with both types of a transaction.
+// each runs test on SQLite with *sql.Tx and on Postgres with *sqlx.Tx.
 func each(t *testing.T, test func(t *testing.T, b bench)) {
 	t.Run("sqlite", func(t *testing.T) {
 		db := open(t, "sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=foreign_keys(1)")
@@ -66,12 +66,12 @@ func newBench(t *testing.T, db *sql.DB, d dialect.Dialect, beginner uow.Beginner
 	return b
 }
 
-// place writes an order by one client, or by the one of a transaction.
+// place inserts an order through client.
 func place(ctx context.Context, t *testing.T, client *ent.Client, id string) {
 	require.NoError(t, client.Order.Create().SetID(id).Exec(ctx))
 }
 
-// requireOrders looks from outside of any transaction.
+// requireOrders checks the IDs of the committed orders.
 func (b bench) requireOrders(t *testing.T, want ...string) {
 	t.Helper()
 	found, err := b.Order.Query().IDs(t.Context())
@@ -111,7 +111,7 @@ func TestA16_EntsTransactionIsASavepoint(t *testing.T) {
 			lost, err := b.Tx(ctx)
 			require.NoError(t, err)
 			place(ctx, t, lost.Client(), "lost")
-			require.True(t, ent.IsConstraintError(lost.Order.Create().SetID("lost").Exec(ctx))) // Postgres takes no statement after this one
+			require.True(t, ent.IsConstraintError(lost.Order.Create().SetID("lost").Exec(ctx))) // on Postgres, this error aborts the transaction
 			require.NoError(t, lost.Rollback())
 			require.ErrorIs(t, lost.Order.Create().SetID("late").Exec(ctx), sql.ErrTxDone)
 			require.ErrorIs(t, lost.Rollback(), sql.ErrTxDone)
@@ -120,7 +120,7 @@ func TestA16_EntsTransactionIsASavepoint(t *testing.T) {
 			require.NoError(t, err)
 			place(ctx, t, kept.Client(), "kept")
 			require.NoError(t, kept.Commit())
-			require.ErrorIs(t, kept.Rollback(), sql.ErrTxDone) // as code defers it
+			require.ErrorIs(t, kept.Rollback(), sql.ErrTxDone) // like a deferred Rollback
 			return nil
 		}))
 		b.requireOrders(t, "before", "kept")
@@ -136,7 +136,7 @@ func TestA16_EntsTransactionIsASavepoint(t *testing.T) {
 	})
 }
 
-// Clients that were generated with ent's feature sql/execquery send statements of the application's.
+// Clients generated with ent's sql/execquery feature can execute raw SQL.
 func TestA16_StatementsByEntAreInTheTransactionToo(t *testing.T) {
 	each(t, func(t *testing.T, b bench) {
 		add := func(ctx context.Context, by any, id string) error {
@@ -172,7 +172,8 @@ func count(ctx context.Context, t *testing.T, by any) (orders int) {
 	return orders
 }
 
-// Ent begins a transaction of its own for what takes several statements. What it rolls back must not stay in the handler's.
+// Ent begins its own transaction for a mutation with several statements. Its rollback must undo those statements
+// in the handler's transaction.
 func TestA16_BuilderOfEntRollsBackItsOwnPart(t *testing.T) {
 	each(t, func(t *testing.T, b bench) {
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
@@ -202,7 +203,7 @@ func TestA16_EntsTransactionEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// Whoever swallows the error of a rollback that failed must not commit what should be gone.
+// A failed rollback to a savepoint must prevent the commit, even if the caller ignores the error.
 func TestA16_LostSavepointOfEntLosesTheTransaction(t *testing.T) {
 	each(t, func(t *testing.T, b bench) {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
@@ -212,7 +213,7 @@ func TestA16_LostSavepointOfEntLosesTheTransaction(t *testing.T) {
 			inner, err := b.Tx(ctx)
 			require.NoError(t, err)
 			place(ctx, t, inner.Client(), "inside")
-			require.NoError(t, outer.Commit()) // which ends the inner one too
+			require.NoError(t, outer.Commit()) // also releases the inner savepoint
 			require.ErrorIs(t, inner.Rollback(), uow.ErrRollbackOnly)
 			return nil
 		}), uow.ErrEnded)
@@ -249,7 +250,8 @@ func TestA16_EntIsToldWhatItCannotUse(t *testing.T) {
 	require.ErrorIs(t, add(kept, work, pool), uow.ErrEnded)
 }
 
-// A16: in the transaction of another unit of work ent writes nothing beside it, where that would stay after a rollback.
+// A16: ent rejects a write in the context of another unit of work. The write would run outside that transaction
+// and survive its rollback.
 func TestA16_EntRefusesTheTransactionOfAnotherUnitOfWork(t *testing.T) {
 	each(t, func(t *testing.T, b bench) {
 		require.NoError(t, b.work.WithIsolation(sql.LevelSerializable).Do(t.Context(), func(ctx context.Context) error {
@@ -260,7 +262,7 @@ func TestA16_EntRefusesTheTransactionOfAnotherUnitOfWork(t *testing.T) {
 	})
 }
 
-// A21: ent's transaction that was left behind takes back nothing of what comes after its handler.
+// A21: an ent transaction that a handler leaves open cannot roll back the work of later handlers.
 func TestA16_A21_EntsTransactionThatIsLeftBehind(t *testing.T) {
 	each(t, func(t *testing.T, b bench) {
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {

@@ -18,8 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// What every unit of work promises is in tests/storetest, and runs over every exec mode of pgx; here
-// is what concerns pgx alone.
+// The guarantees of every unit of work are tested in tests/storetest, in each pgx exec mode. The tests here are
+// specific to pgx.
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
@@ -29,7 +29,7 @@ func open(t *testing.T, connections int) (*pgxpool.Pool, *uow.UnitOfWork) {
 	config, err := pgxpool.ParseConfig(servicetest.PostgresDSN(t))
 	require.NoError(t, err)
 	config.MaxConns = int32(connections)
-	// The pool would look at a connection that has been idle for a second, and hide from a test that it is dead.
+	// By default, the pool pings a connection that has been idle for a second, which would hide dead connections from the tests.
 	config.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	require.NoError(t, err)
@@ -58,7 +58,7 @@ func insert(ctx context.Context, name string) error {
 	return err
 }
 
-// stage is the first statement of a store, which BEGIN travels with.
+// stage simulates a store's first statement, which is pipelined with BEGIN.
 func stage(ctx context.Context, work *uow.UnitOfWork, query string, dest any, args ...any) error {
 	conn, err := work.Conn(ctx)
 	if err != nil {
@@ -106,8 +106,8 @@ func TestA16_TxIsPgxsOwn(t *testing.T) {
 	}
 }
 
-// A9: whoever ends the transaction, and by whatever means, it is seen; nothing else uses its
-// connection through it afterwards.
+// A9: Do detects that the handler ended the transaction, by a method or by SQL. The transaction cannot use its
+// connection afterward.
 func TestA9_TransactionThatTheHandlerEnds(t *testing.T) {
 	pool, work := open(t, 1)
 	text := func(statement string) func(context.Context, pgx.Tx) error {
@@ -169,7 +169,7 @@ func TestA3_CommitThatTheServerAnswersWithARollback(t *testing.T) {
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return insert(ctx, "m") }))
 }
 
-// Rows that the handler leaves open are its fault, not the connection's.
+// Rows that the handler leaves open are a handler error, not a connection failure.
 func TestA5_RowsThatAreLeftOpen(t *testing.T) {
 	pool, work := open(t, 1)
 	for _, result := range []error{nil, errPlanned} {
@@ -193,7 +193,7 @@ func TestA5_RowsThatAreLeftOpen(t *testing.T) {
 	}
 }
 
-// A16: in a joined transaction, too, the error says what to do.
+// A16: the error for unclosed rows also names the fix in a joined transaction.
 func TestA16_RowsThatAreLeftOpenInAJoinedTransaction(t *testing.T) {
 	pool, work := open(t, 1)
 	tx, err := pool.Begin(t.Context())
@@ -236,15 +236,15 @@ func TestA8_A19_ConnectionThatDies(t *testing.T) {
 		require.NoError(t, insert(ctx, "m"))
 		tx, err := uow.Tx[pgx.Tx](ctx)
 		require.NoError(t, err)
-		require.NoError(t, tx.Conn().Close(ctx)) // no answer of the server at all
+		require.NoError(t, tx.Conn().Close(ctx)) // the commit gets no response from the server
 		return nil
 	})
 	require.ErrorIs(t, err, uow.ErrOutcomeUnknown)
 	require.Equal(t, dialect.Infrastructure, work.Class(err))
 }
 
-// A connection that died in the pool is found out by BEGIN, however that is sent: nothing has been
-// done, nothing is unknown, and the pool gets its place back.
+// A connection that died in the pool fails at BEGIN, pipelined or not. The outcome is known, because nothing was
+// executed, and the pool slot is freed.
 func TestA19_ConnectionThatDiedInThePool(t *testing.T) {
 	pool, work := open(t, 1)
 	admin, err := pgx.ConnectConfig(t.Context(), pool.Config().ConnConfig)
@@ -255,7 +255,7 @@ func TestA19_ConnectionThatDiedInThePool(t *testing.T) {
 		func(ctx context.Context) error { return stage(ctx, work, `SELECT $1::int`, &n, 1) },
 		func(ctx context.Context) error { n++; return insert(ctx, fmt.Sprint(n)) },
 	} {
-		require.NoError(t, work.Do(t.Context(), first)) // its statement is known to the connection
+		require.NoError(t, work.Do(t.Context(), first)) // caches the statement on the connection
 		var pid uint32
 		require.NoError(t, pool.QueryRow(t.Context(), `SELECT pg_backend_pid()`).Scan(&pid))
 		require.Eventually(t, func() bool {
@@ -273,10 +273,10 @@ func TestA19_ConnectionThatDiedInThePool(t *testing.T) {
 	}
 }
 
-// Rows that are closed before they were read to the end tell of an error in the rest.
+// Close reports an error in the rows that were not read.
 func TestA3_ErrorBehindTheRowsThatWereRead(t *testing.T) {
 	_, work := open(t, 1)
-	for _, before := range []string{"", `SELECT 1`} { // with BEGIN, and after it
+	for _, before := range []string{"", `SELECT 1`} { // pipelined with BEGIN, and sent separately
 		err := work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)
 			require.NoError(t, err)
@@ -295,7 +295,7 @@ func TestA3_ErrorBehindTheRowsThatWereRead(t *testing.T) {
 	}
 }
 
-// C30: whoever waits for a connection must neither get nor keep one once its context has ended.
+// A caller whose context times out while it waits for a connection must not acquire or leak a connection.
 func TestA5_ContextThatEndsWhileWaitingForAConnection(t *testing.T) {
 	pool, work := open(t, 1)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -320,7 +320,7 @@ func TestA19_FaultsOfBeginAndFaultsOfTheFirstStatement(t *testing.T) {
 
 	var n int
 	for _, query := range []string{`SELECT absent FROM effects WHERE name = $1`, `SELECT 1 FROM nowhere WHERE 'm' = $1`} {
-		for range 2 { // the statement's own error, however often
+		for range 2 { // a repeated call also returns the statement's error
 			err = work.Do(t.Context(), func(ctx context.Context) error { return stage(ctx, work, query, &n, "m") })
 			require.Equal(t, dialect.Missing, work.Class(err))
 			require.NotErrorAs(t, err, &op)
@@ -370,7 +370,7 @@ func TestA7_IsolationLevelHoldsHoweverTheTransactionOpens(t *testing.T) {
 	}
 }
 
-// D8: a pooler that mixes up prepared statements says nothing of itself; the error does.
+// D8: the server's errors do not reveal that a pooler mixed up prepared statements, so the returned error adds the fix.
 func TestD8_PreparedStatementsOfAPooler(t *testing.T) {
 	_, work := open(t, 1)
 	for _, statements := range [][]string{{`PREPARE s AS SELECT 1`, `PREPARE s AS SELECT 1`}, {`EXECUTE unknown`}} {

@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// atCommit is called when COMMIT is on its way, and no sooner: before that the end of a context rolls back.
+// atCommit is a tracer that is called just before COMMIT is sent. Canceling the context any earlier would cause a rollback.
 type atCommit func()
 
 func (f atCommit) TraceQueryStart(ctx context.Context, _ *pgx.Conn, query pgx.TraceQueryStartData) context.Context {
@@ -67,8 +67,8 @@ func (c *lossyConn) Read(p []byte) (int, error) {
 	}
 }
 
-// A8, D5: a connection that goes silent during COMMIT is waited for until the caller's context has ended,
-// and a moment more, but not until the operating system gives it up.
+// A8, D5: if the connection stops responding during COMMIT, Do returns shortly after its context is canceled. It
+// does not wait for the TCP timeout.
 func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, dsn string, dial pgconn.DialFunc, commit atCommit) uow.Beginner{
 		"native": func(t *testing.T, dsn string, dial pgconn.DialFunc, commit atCommit) uow.Beginner {

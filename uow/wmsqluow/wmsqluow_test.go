@@ -11,8 +11,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A16: a delivery of another transport carries nothing to join. What one of watermill-sql carries is
-// only to be had from its subscriber: see tests/e2e/inbox.
+// A16: a delivery from another transport has no transaction to join. Only a real watermill-sql subscriber can
+// supply a transaction, so that case is tested in tests/e2e/inbox.
 func TestA16_ContextOfAnotherTransport(t *testing.T) {
 	_, ok := wmsqluow.Joiner(t.Context())
 	require.False(t, ok)

@@ -16,7 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
 
-// A16: a handler that has ended the transaction and goes on past its deadline takes no connection from whoever has it by then.
+// A16: if a handler commits and then overruns its deadline, its connection must not be closed. The pool may
+// already have given it to another caller.
 func TestA16_ConnectionOfAnEndedTransactionIsLeftAlone(t *testing.T) {
 	s := newSite(t)
 	s.publish(t, standardSchema, s.id(0))

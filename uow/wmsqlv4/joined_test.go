@@ -14,7 +14,8 @@ import (
 
 var errPlanned = errors.New("planned")
 
-// troubles are what a handler does in its first run for the second of three messages, after its effect.
+// troubles lists the ways in which a handler can misbehave. Each occurs in the first run for the second of three
+// messages, after the effect is written.
 var troubles = []struct {
 	name     string
 	deadline time.Duration
@@ -53,8 +54,8 @@ var troubles = []struct {
 	}},
 }
 
-// A16: in the transaction of watermill-sql v4 a handler that fails in any way has exactly one effect, and so have the messages that
-// were read together with its message, by either driver.
+// A16: however a handler fails in a watermill-sql v4 transaction, each message of the fetched batch takes effect
+// exactly once, with every driver.
 func TestA16_JoinedHandlerHasOneEffect(t *testing.T) {
 	for name, w := range ways {
 		t.Run(name, func(t *testing.T) {

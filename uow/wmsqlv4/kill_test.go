@@ -18,13 +18,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
 
-// The test's own program, with these set, is a service that consumes until it is killed.
+// With these environment variables set, the test binary runs as a service that consumes until it is killed.
 const (
 	victimVariable = "WMSQLV4_VICTIM_DSN"
 	victimsWay     = "WMSQLV4_VICTIM_WAY"
 )
 
-// victim handles messages, of which every tenth fails once, after its write.
+// victim runs the service. Every tenth message fails once, after its write.
 func victim(dsn string, w way) {
 	failed := map[string]bool{}
 	handler := func(msg *message.Message) error {
@@ -47,7 +47,7 @@ func victim(dsn string, w way) {
 	panic(err)
 }
 
-// A16: a service that is killed again and again, with every fifth message published twice, has one effect of each.
+// A16: each message takes effect once, although the service is killed repeatedly and every fifth message is published twice.
 func TestA16_KilledServicesHaveOneEffect(t *testing.T) {
 	const messages, kills = 100, 5
 	for _, name := range []string{"sqlx", "pgx"} {
@@ -76,7 +76,7 @@ func TestA16_KilledServicesHaveOneEffect(t *testing.T) {
 					t.Cleanup(end)
 					break
 				}
-				// The transaction of the messages that are being handled is there, and those before it are committed.
+				// Wait until enough effects are committed and a write transaction is open.
 				require.Eventually(t, func() bool {
 					var enough bool
 					err := s.admin.Get(&enough, `SELECT (SELECT count(*) FROM effects) >= $1 AND EXISTS (SELECT FROM pg_stat_activity

@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
 
-// A16: a handler that comes back after its deadline does not reach the transaction, which the subscriber has gone on with, by any of
-// its methods. It is for the race detector too.
+// A16: after the deadline, the subscriber takes the transaction back, so every method that a late handler calls
+// must fail. The race detector also checks for concurrent use.
 func TestA16_LateHandlerDoesNotReachThePgxTransaction(t *testing.T) {
 	s, w := newSite(t), ways["pgx"]
 	s.publish(t, standardSchema, s.id(0))
@@ -67,8 +67,8 @@ func TestA16_LateHandlerDoesNotReachThePgxTransaction(t *testing.T) {
 	s.requireOnce(t, 1)
 }
 
-// A5, A16: a context of an application's middleware may end before the delivery's: all of the handler's work is taken back then, and done
-// again.
+// A5, A16: if a middleware cancels the handler's context while the delivery is still active, the handler's work is
+// rolled back and retried.
 func TestA16_MiddlewareEndsTheContextOfAJoinedHandler(t *testing.T) {
 	for name, w := range ways {
 		t.Run(name, func(t *testing.T) {

@@ -38,13 +38,13 @@ func TestMain(m *testing.M) {
 
 const wait = 30 * time.Second
 
-// transaction is what a handler works in, whatever the driver.
+// transaction is a driver-independent view of the handler's transaction.
 type transaction struct {
 	exec             func(ctx context.Context, query string, args ...any) error
 	commit, rollback func() error
 }
 
-// way is a way to reach the database, for the subscriber and the unit of work.
+// way adapts a database driver for the subscriber and the unit of work.
 type way struct {
 	open func(dsn string) (wmsql.Beginner, uow.Beginner, func(), error)
 	tx   func(ctx context.Context) (transaction, error)
@@ -105,7 +105,7 @@ var ways = map[string]way{
 	},
 }
 
-// site is a topic in a database with the library's tables, and one for effects.
+// site is a topic in a database that has the library's tables and an effects table.
 type site struct {
 	admin      *sqlx.DB
 	dsn, topic string
@@ -121,13 +121,13 @@ func newSite(t *testing.T) site {
 	return site{admin, dsn, "orders"}
 }
 
-// effect is what a handler writes.
+// effect inserts the message's topic and ID into the effects table.
 func effect(msg *message.Message, tx transaction) error {
 	ctx := msg.Context()
 	return tx.exec(ctx, `INSERT INTO effects VALUES ($1, $2)`, message.SubscribeTopicFromCtx(ctx), msg.UUID)
 }
 
-// schema is one of watermill-sql's.
+// schema is a pair of watermill-sql adapters.
 type schema struct {
 	wmsql.SchemaAdapter
 	wmsql.OffsetsAdapter
@@ -135,7 +135,7 @@ type schema struct {
 
 var standardSchema = schema{wmsql.DefaultPostgreSQLSchema{}, wmsql.DefaultPostgreSQLOffsetsAdapter{}}
 
-// id is that of a topic's message. Topics share a consumer, so they have none in common.
+// id returns the ID of the topic's nth message. The ID includes the topic, because all topics share a consumer name.
 func (s site) id(n int) string { return fmt.Sprintf("%s-%03d", s.topic, n) }
 
 func (s site) publish(t *testing.T, to schema, ids ...string) {
@@ -156,7 +156,7 @@ func newSubscriber(db wmsql.Beginner, from schema, deadline time.Duration) (*wms
 	}, nil)
 }
 
-// newRouter makes one with a handler that joins.
+// newRouter returns a router whose handler joins the subscriber's transaction.
 func newRouter(work *uow.UnitOfWork, topic string, subscriber message.Subscriber, joiner uow.Joiner, handler message.NoPublishHandlerFunc, logger watermill.LoggerAdapter) (*router.Router, error) {
 	cfg := router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}
 	cfg.Retry.Interval = time.Millisecond
@@ -168,7 +168,7 @@ func newRouter(work *uow.UnitOfWork, topic string, subscriber message.Subscriber
 	return r, nil
 }
 
-// consume runs a router until the test ends, or until stop.
+// consume runs a router until the test ends or stop is called.
 func (s site) consume(t *testing.T, w way, from schema, deadline time.Duration, handler message.NoPublishHandlerFunc) (log *testlog.Logger, stop func()) {
 	db, beginner, closeDB, err := w.open(s.dsn)
 	require.NoError(t, err)
@@ -176,7 +176,7 @@ func (s site) consume(t *testing.T, w way, from schema, deadline time.Duration, 
 	return s.consumeWith(t, db, beginner, wmsqlv4.Joiner, from, deadline, handler)
 }
 
-// consumeWith is consume where subscriber, unit of work and Joiner need not fit together.
+// consumeWith is like consume, but allows a mismatched subscriber, unit of work and Joiner.
 func (s site) consumeWith(t *testing.T, db wmsql.Beginner, beginner uow.Beginner, joiner uow.Joiner, from schema, deadline time.Duration, handler message.NoPublishHandlerFunc) (log *testlog.Logger, stop func()) {
 	subscriber, err := newSubscriber(db, from, deadline)
 	require.NoError(t, err)
@@ -202,7 +202,7 @@ func run(t *testing.T, r *router.Router) (stop func()) {
 	return stop
 }
 
-// awaitOffset waits until the subscriber has committed that it took n messages.
+// awaitOffset waits until the subscriber has committed offset n.
 func (s site) awaitOffset(t *testing.T, n int, log *testlog.Logger) {
 	t.Helper()
 	require.Eventually(t, func() bool {

@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
-// A16: the path that a handler sets in the subscriber's transaction is still there for the next message, whose inbox row stays where the
-// first one's is.
+// A16: a search_path that a handler sets in the subscriber's transaction still applies to the next message. That
+// message's inbox row must go to the original schema.
 func TestA16_PathOfAJoinedHandlerMovesNoInboxRow(t *testing.T) {
 	for name, w := range ways {
 		t.Run(name, func(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
 
-// A16, A20: a plain Watermill router that is ended within a handler lets it finish, and its work is committed when the router has ended. One
-// that takes too long loses all of its work, and does it at the next start.
+// A16, A20: when a plain Watermill router shuts down, a running handler finishes and commits before Run returns. A
+// handler that exceeds the timeout is rolled back, and runs again after a restart.
 func TestA16_PlainRouterEndedWithinAHandler(t *testing.T) {
 	ends := map[string]func(r *message.Router, cancel func()) error{
 		"Close":   func(r *message.Router, _ func()) error { return r.Close() },
@@ -73,7 +73,7 @@ func (p plain) effects(t *testing.T) (n int) {
 	return n
 }
 
-// run starts the service. Its handler has two effects, with something between them.
+// run starts the service. Its handler writes an effect, calls between, and writes a second effect.
 func (p plain) run(t *testing.T, between func(handler, router context.Context, log *testlog.Logger)) (stop func()) {
 	db, beginner, closeDB, err := p.open(p.dsn)
 	require.NoError(t, err)

@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A16: the queue schema of watermill-sql v4.1.2 takes all messages out of the queue that it has read together, when one of them was
-// acknowledged. Read one by one none is lost, whether a handler runs into the deadline or the service is stopped. The control, with
-// the batches that are the default, is warned of and loses some; once it does not, router and documents can do without the warning.
+// A16: the queue schema of watermill-sql v4.1.2 dequeues a whole batch when any of its messages is acked. With a
+// batch size of 1, neither a deadline nor a shutdown loses messages. The control cases use the default size, which
+// logs a warning and loses messages. Once they no longer do, remove the warning from the router and the docs.
 func TestA16_QueueSchema(t *testing.T) {
 	for name, test := range map[string]struct {
 		batch int
-		stops bool // the service, while the second message is being handled; else the handler runs into the deadline
+		stops bool // stop the service during the second message, instead of reaching the deadline
 		want  int
 	}{
 		"deadline":              {1, false, 3},

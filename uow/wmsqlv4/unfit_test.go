@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqlv4"
 )
 
-// A16: the Joiner for v3 finds nothing in what a subscriber of v4 delivers. The handler has its effect in a transaction of its own,
-// and a line names the subscriber with its release.
+// A16: the v3 Joiner finds no transaction in a v4 delivery. The handler runs in a separate transaction, and the
+// log names the subscriber and its version.
 func TestA16_JoinerOfAnotherRelease(t *testing.T) {
 	s := newSite(t)
 	s.publish(t, standardSchema, s.id(0), s.id(1))
@@ -27,7 +27,7 @@ func TestA16_JoinerOfAnotherRelease(t *testing.T) {
 	t.Cleanup(closeDB)
 	log, _ := s.consumeWith(t, db, beginner, wmsqluow.Joiner, standardSchema, time.Minute, func(msg *message.Message) error {
 		if err := uow.AfterCommit(msg.Context(), func() {}); err != nil {
-			return err // it is joined
+			return err // AfterCommit fails in a joined transaction
 		}
 		tx, err := w.tx(msg.Context())
 		if err != nil {
@@ -40,8 +40,8 @@ func TestA16_JoinerOfAnotherRelease(t *testing.T) {
 	require.Equal(t, 1, log.Count("error", "Joiner finds no transaction", "watermill-sql/v4/pkg/sql.Subscriber", "billing"), "%s", log)
 }
 
-// A16: where the subscriber has another driver than the unit of work its messages are refused, with the reason, and wait for a
-// service that is put right.
+// A16: if the subscriber and the unit of work use different drivers, deliveries fail with a descriptive error. The
+// messages are handled once the configuration is fixed.
 func TestA16_JoinerOfAnotherDriver(t *testing.T) {
 	for _, test := range []struct{ subscriber, work string }{{"pgx", "sqlx"}, {"sqlx", "pgx"}} {
 		t.Run(test.subscriber+" with "+test.work, func(t *testing.T) {
@@ -75,7 +75,7 @@ func TestA16_JoinerOfAnotherDriver(t *testing.T) {
 	}
 }
 
-// values delivers its transactions as values, as a Beginner of the application's may.
+// values returns transactions by value instead of by pointer, as a custom Beginner may.
 type values struct{ wmsql.Beginner }
 
 func (v values) BeginTx(ctx context.Context, opts *sql.TxOptions) (wmsql.Tx, error) {
@@ -89,7 +89,7 @@ func (v values) BeginTx(ctx context.Context, opts *sql.TxOptions) (wmsql.Tx, err
 	return tx, err
 }
 
-// A16: the transaction may be a pointer or a value of watermill-sql's type, and a message may have none.
+// A16: Joiner accepts watermill-sql's transaction types as pointers or values, and reports false if there is no transaction.
 func TestA16_JoinerFindsTheTransaction(t *testing.T) {
 	_, found := wmsqlv4.Joiner(t.Context())
 	require.False(t, found, "of another transport")

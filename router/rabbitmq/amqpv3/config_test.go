@@ -14,11 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// ownOfRelease are the fields that are converted, and not carried: see TestA14_Marshalers and TestA14_TopologyBuilderOfV3.
+// ownOfRelease lists the version-specific fields, which are converted instead of copied. See TestA14_Marshalers
+// and TestA14_TopologyBuilderOfV3.
 var ownOfRelease = map[string]bool{"Marshaler": true, "TopologyBuilder": true}
 
-// A14: every field of watermill-amqp/v3 arrives, also one that a later release adds to it or to v2, and goes back to a topology
-// builder.
+// A14: every field of the v3 configuration survives conversion to v2, and back for a topology builder. Reflection
+// covers the fields that later releases of either version add.
 func TestA14_EveryFieldIsCarried(t *testing.T) {
 	var cfg v3.Config
 	fill(t, "", reflect.ValueOf(&cfg).Elem(), new(int))
@@ -30,7 +31,7 @@ func TestA14_EveryFieldIsCarried(t *testing.T) {
 	require.Greater(t, len(given), 30)
 }
 
-// fill sets every field to a value of its own.
+// fill sets every field to a nonzero value, distinct where the type allows it.
 func fill(t *testing.T, path string, v reflect.Value, n *int) {
 	*n++
 	switch {
@@ -63,7 +64,7 @@ func fill(t *testing.T, path string, v reflect.Value, n *int) {
 	}
 }
 
-// leaves gives the values of all fields by their paths, of a function what it returns.
+// leaves returns the values of all fields by path. For a function field, it uses the function's result.
 func leaves(path string, v reflect.Value, into map[string]any) map[string]any {
 	switch {
 	case ownOfRelease[path]:
@@ -82,10 +83,10 @@ func leaves(path string, v reflect.Value, into map[string]any) map[string]any {
 	return into
 }
 
-// foreign is a marshaler of the application's.
+// foreign is a custom marshaler.
 type foreign struct{ v3.Marshaler }
 
-// A14: package rabbitmq knows the marshalers of v2 and reads in their place; so those of v3 become them, with their settings.
+// A14: package rabbitmq recognizes the built-in marshalers of v2, so Config converts those of v3 and preserves their settings.
 func TestA14_Marshalers(t *testing.T) {
 	for _, test := range []struct {
 		v3   v3.Marshaler
@@ -109,7 +110,7 @@ func TestA14_Marshalers(t *testing.T) {
 	require.Equal(t, "app", p.AppId)
 }
 
-// recorder is a topology builder of the application's for v3.
+// recorder is a custom v3 topology builder that records its arguments.
 type recorder struct {
 	v3.DefaultTopologyBuilder
 	params   v3.BuildTopologyParams
@@ -127,7 +128,8 @@ func (r *recorder) ExchangeDeclare(_ *amqp.Channel, exchange string, cfg v3.Conf
 	return nil
 }
 
-// A14: a builder for v3 gets what v3 gives it, and its own configuration with what was changed in the converted one.
+// A14: a v3 topology builder receives the same parameters as under v3. Its configuration includes changes made
+// after the conversion.
 func TestA14_TopologyBuilderOfV3(t *testing.T) {
 	own := &recorder{}
 	cfg := v3.NewDurableTopicConfig("amqp://localhost", "exchange", "queue")

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 const wait = 30 * time.Second
 
-// both is what v3 and package rabbitmq have in common.
+// These types cover the methods that v3 and package rabbitmq have in common.
 type (
 	subscriber interface {
 		message.Subscriber
@@ -32,7 +32,7 @@ type (
 	}
 )
 
-// sides gives v3's own parts, and ours, on one configuration.
+// sides returns a publisher and subscriber for cfg from v3 (theirs) and from package rabbitmq (ours).
 func sides(t *testing.T, cfg v3.Config) (theirs, ours side) {
 	cfg.Publish.ConfirmDelivery = true
 	var err error
@@ -53,7 +53,7 @@ func sides(t *testing.T, cfg v3.Config) (theirs, ours side) {
 	return theirs, ours
 }
 
-// remove deletes what a test has declared.
+// remove deletes the queues and exchanges when the test ends.
 func remove(t *testing.T, url string, queues, exchanges []string) {
 	t.Cleanup(func() {
 		conn, err := amqp.Dial(url)
@@ -83,8 +83,8 @@ func receive(t *testing.T, from <-chan *message.Message) *message.Message {
 	}
 }
 
-// A13, A14: queues and exchanges of v3's configurations are the same for package rabbitmq, whoever declares them first, and each
-// side reads what the other has published.
+// A13, A14: v3 and package rabbitmq declare compatible queues and exchanges, in either order. Each can read the
+// other's messages.
 func TestA13_A14_BesideWatermillAMQPv3(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	name := func() string { return "v3_" + strings.ToLower(watermill.NewULID()) }
@@ -143,7 +143,7 @@ func TestA13_A14_BesideWatermillAMQPv3(t *testing.T) {
 	}
 }
 
-// A13: several topics of one queue are each bound by their own routing key. The queue's name is none of them.
+// A13: topics that share a queue are each bound with their own routing key. The queue name is not used as a routing key.
 func TestA13_SeveralTopicsHaveOneQueue(t *testing.T) {
 	url, name := servicetest.AMQPURL(t), "v3_"+strings.ToLower(watermill.NewULID())
 	_, ours := sides(t, v3.NewDurableTopicConfig(url, name, name))
@@ -160,8 +160,8 @@ func TestA13_SeveralTopicsHaveOneQueue(t *testing.T) {
 	require.ErrorIs(t, ours.Publish(name, message.NewMessage("m", nil)), rabbitmq.ErrUnroutable)
 }
 
-// A4: IsMessageRedelivered of v3 answers for deliveries of package rabbitmq as well, and a mark that a message has brought along
-// neither counts nor goes on.
+// A4: v3.IsMessageRedelivered works for deliveries of package rabbitmq. A redelivery flag set by the producer is
+// ignored, and the flag is not republished.
 func TestA4_MarkOfARedelivery(t *testing.T) {
 	url, topic := servicetest.AMQPURL(t), "v3_"+strings.ToLower(watermill.NewULID())
 	theirs, ours := sides(t, v3.NewDurableQueueConfig(url))

@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// lookedInto counts the looks before a transaction.
+// lookedInto counts the inbox lookups that precede a transaction.
 type lookedInto struct {
 	*inboxstore.Memory
 	looks *atomic.Int32
@@ -31,7 +31,7 @@ func (l lookedInto) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return l.Memory.Seen(ctx, key)
 }
 
-// A4: the router looks up what v3's own subscriber has marked as a redelivery, and nothing else.
+// A4: the router looks up only the messages that the v3 subscriber marks as redelivered.
 func TestA4_SubscriberOfV3OnTheRouter(t *testing.T) {
 	url, topic := servicetest.AMQPURL(t), "v3_"+strings.ToLower(watermill.NewULID())
 	cfg := v3.NewDurableQueueConfig(url)
