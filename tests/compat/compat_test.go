@@ -1,5 +1,5 @@
-// Package compat tests that what users have stored opens in this release. The databases in testdata were filled by
-// earlier ones; see fill. docs/formats.md lists them.
+// Package compat tests that this release can open the data of earlier releases. The databases in testdata were written
+// by those releases (see tests/internal/compat/fill) and are listed in docs/formats.md.
 package compat
 
 import (
@@ -32,10 +32,10 @@ import (
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-// seen remembers messages in the order in which they came.
+// seen records messages in arrival order.
 type seen struct{ fake.Publisher }
 
-// require waits until all these messages have come, and checks that each came once, as it was sent, and in order.
+// require waits for the given messages and checks that each arrived once, unchanged and in order.
 func (s *seen) require(t *testing.T, want ...string) {
 	t.Helper()
 	slices.Sort(want)
@@ -49,8 +49,8 @@ func (s *seen) require(t *testing.T, want ...string) {
 	}
 }
 
-// D3: today's release migrates a database of every earlier format, and goes on with every message in it: what was handled or
-// published is not so again, and everything else is, once and in order.
+// D3: the current release migrates a database of every earlier format and resumes its work. Finished messages are not
+// repeated. All others are handled or published once, in order.
 func TestD3_DatabasesOfEarlierReleases(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.sql")
 	require.NoError(t, err)
@@ -102,7 +102,7 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	go func() { stopped <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, stopped)
 	first := []string{
-		"leased", "failed", "new", // by the broker
+		"leased", "failed", "new", // delivered by the broker
 		"accepted, leased", "accepted", "accepted, delayed", "accepted in order 1", "accepted in order 2", "accepted in order 3",
 	}
 	sent := []string{"leased", "due", "delayed", "in order 1", "in order 2", "in order 3"}
@@ -118,7 +118,7 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	handled.require(t, append(first, "dead")...)
 	published.require(t, append(sent, "dead")...)
 
-	// An idempotency key is remembered, too.
+	// Idempotency keys survive the upgrade too.
 	results, err := in.AcceptOwn(context.WithoutCancel(t.Context()), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{
 		Topic: "orders", Message: message.NewMessage("another id", nil), Tenant: "acme", IdempotencyKey: "order 7",
 	}})

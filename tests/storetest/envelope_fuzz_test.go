@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// C2, D6: an envelope is refused by name of its fault, or every database keeps it to the byte. Nothing that
-// passes the bounds is an error of the database, which would spoil the caller's transaction.
+// C2, D6: an envelope either fails with a validation error or is stored unchanged by every database. A valid envelope
+// never causes a database error, which would abort the caller's transaction.
 func FuzzD6_Envelope(f *testing.F) {
 	f.Add("orders", "id", "tenant", "key", "lane", "traceparent", "00-ab-cd-01", []byte("{}"), int64(0))
 	f.Add("it's \\ $1 ?", "\u20ac", "", "", "", `"\u0000"`, "\n\t\x7f\u2028", []byte{0, 0xff}, int64(-1))

@@ -24,7 +24,7 @@ import (
 func TestFind(t *testing.T) {
 	for _, d := range databases {
 		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native", "pgbouncer pq"}, d.name) {
-			continue // statements and privileges are what matters
+			continue // only differences in statements and privileges matter here
 		}
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
@@ -43,7 +43,7 @@ func TestFind(t *testing.T) {
 	})
 }
 
-// adapted is a file system in which an application has put files of its own over those of a built-in dialect.
+// adapted overlays an application's SQL files on those of a built-in dialect.
 type adapted struct {
 	own fstest.MapFS
 	fs.FS
@@ -56,12 +56,12 @@ func (a adapted) Open(name string) (fs.File, error) {
 	return a.FS.Open(name)
 }
 
-// B8: a program that has adapted inbox.sql of a built-in dialect, here so that ids differ in more than their case, goes on working: its own "find" is asked what
-// "begin" collided with.
+// B8: a customized inbox.sql keeps working, here with case-insensitive IDs. After a conflict in "begin", the store must
+// use the customized "find" statement.
 func TestB8_AdaptedDialectIsAskedWhatBeginCollidedWith(t *testing.T) {
 	builtIn, err := fs.ReadFile(dialect.SQLite.SQL, "inbox.sql")
 	require.NoError(t, err)
-	text := regexp.MustCompile(`(?s)-- name: find_first\n.*?;\n`).ReplaceAllString(string(builtIn), "") // which the release that it was adapted from did not have
+	text := regexp.MustCompile(`(?s)-- name: find_first\n.*?;\n`).ReplaceAllString(string(builtIn), "") // absent from the release that the application copied
 	for old, adapted := range map[string]string{
 		"SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL":                               "SELECT ?2, lower(?3), ?4, ?5 WHERE ?1 IS NOT NULL",
 		"SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2": "SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = lower(?2)",
@@ -87,7 +87,7 @@ func TestB8_AdaptedDialectIsAskedWhatBeginCollidedWith(t *testing.T) {
 	require.True(t, seen)
 }
 
-// B10: what was edited an hour ago is found by its age: the row says that it was finished then.
+// B10: the Age filter finds edited messages, because an edit sets the row's finish time.
 func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 	store := outboxstore.New(database{driver: "sqlite", dialect: dialect.SQLite}.prepare(t)(t))
 	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
@@ -108,7 +108,7 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond, "finished at %s", rows[0].FinishedAt)
 }
 
-// B8: a message that had died came again, failed, and is having its next try: whoever asks is told that it is being handled, and not only that it is dead.
+// B8: if a dead message is redelivered, fails and is being retried, Find reports it as running, not only as dead.
 func TestB8_FindTellsOfTheTryOfAMessageThatHadDied(t *testing.T) {
 	store := inboxstore.New(database{driver: "sqlite", dialect: dialect.SQLite}.prepare(t)(t))
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Topic: "orders", Error: "no rate", Attempts: 3}))

@@ -19,7 +19,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// D8: each statement of the inbox, with each of its arguments, in every mode. The suites, which take long, run in some.
+// D8: every inbox statement works with all its arguments in every driver mode. The slower conformance
+// suites run in only some modes.
 func TestD8_InboxStatementsInEveryMode(t *testing.T) {
 	for _, d := range modes() {
 		t.Run(d.name, func(t *testing.T) {
@@ -44,8 +45,8 @@ var hostileBytes = []byte{0, 1, 0xff, '\'', '\\'}
 type inboxStatements struct {
 	*inboxstore.Store
 	work  *uow.UnitOfWork
-	table string // of accepted messages
-	sees  bool   // Seen knows
+	table string // name of the table of accepted messages
+	sees  bool   // whether Seen can detect duplicates with this driver
 }
 
 func (s *inboxStatements) do(t *testing.T, fn func(ctx context.Context) error) {
@@ -102,7 +103,7 @@ func (s *inboxStatements) leases(t *testing.T) {
 	t.Helper()
 	key := hostileKey("leased")
 	take := func(d time.Duration) (lease inbox.Lease) {
-		require.Eventually(t, func() bool { // the lease before may still have to run out
+		require.Eventually(t, func() bool { // the previous lease may not have expired yet
 			outcome := inbox.InFlight
 			s.do(t, func(ctx context.Context) (err error) {
 				outcome, lease, err = s.TakeLease(ctx, key, d)
@@ -145,13 +146,13 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 	require.Len(t, failing, 1)
 	require.NoError(t, s.Forget(ctx, hostile, hostile))
 	fail(hostile, 1)
-	require.NoError(t, s.Uncount(ctx, hostile, hostile)) // the only one
+	require.NoError(t, s.Uncount(ctx, hostile, hostile)) // removes the only attempt
 	failing, err = s.Failing(ctx, inboxstore.DeadFilter{Consumer: hostile})
 	require.NoError(t, err)
 	require.Empty(t, failing)
 
 	filter := inboxstore.DeadFilter{Consumer: hostile, Topic: hostile, Error: "it's", Age: time.Nanosecond, Limit: 10}
-	for _, id := range []string{"dead", "dead", "other"} { // the second time in place of the first
+	for _, id := range []string{"dead", "dead", "other"} { // the second "dead" replaces the first
 		key := hostileKey(id)
 		require.NoError(t, s.Bury(ctx, inbox.Dead{
 			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: hostile,
@@ -173,8 +174,8 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 	require.Equal(t, 1, changed.Changed)
 }
 
-// stored accepts messages for another consumer. Subscribers hold one, give some back, and have the rest handled,
-// one of them after a nack and one in vain.
+// stored runs the durable inbox's statements with a separate consumer. It accepts messages, renews and releases their
+// leases, and handles them. One message is nacked first, and one becomes dead.
 func (s *inboxStatements) stored(t *testing.T) {
 	t.Helper()
 	consumer := hostile + "stored"
@@ -241,7 +242,7 @@ func accept(consumer string, i int) inboxstore.Envelope {
 	return inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Message: message.NewMessage(fmt.Sprint(i), nil)}}
 }
 
-// holds keeps a message until its lease has been renewed, and gives it back with those that were claimed beside it.
+// holds holds a message until its lease is renewed, and then releases it with the rest of its claim.
 func (s *inboxStatements) holds(t *testing.T, consumer string) {
 	t.Helper()
 	messages, stop := s.subscribe(t, consumer, 4*time.Second)

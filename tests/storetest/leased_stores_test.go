@@ -19,7 +19,7 @@ func TestLeased(t *testing.T) {
 			}})
 		})
 	}
-	// A17: the store in memory keeps the same promises.
+	// A17: the in-memory store gives the same guarantees.
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()
 		storetest.Leased(t, storetest.LeasedHarness{New: func(testing.TB) (*uow.UnitOfWork, storetest.LeasedStore) {

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A21: whether a driver mixes up rows that were left open is told by what it then does to others.
+// A21: MixesRows matches the driver's actual behavior: whether open rows hide the error of the next statement.
 func TestA21_DriversThatMixUpOpenRows(t *testing.T) {
 	for _, driver := range []string{"postgres", "pgx"} {
 		t.Run(driver, func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestA21_DriversThatMixUpOpenRows(t *testing.T) {
 			defer func() { _ = tx.Rollback() }()
 			rows, err := tx.Query(`SELECT 1`)
 			require.NoError(t, err)
-			defer func() { _ = rows.Close() }() // not before the next statement
+			defer func() { _ = rows.Close() }() // the rows must stay open during the next statement
 			require.True(t, rows.Next())
 			require.NoError(t, rows.Err())
 			_, err = tx.Exec(`SELECT 1/0`)

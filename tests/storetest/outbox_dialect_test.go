@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// endingByRow are the statements that end leases as a dialect of the first release has them.
+// endingByRow contains the first release's statements for completing leased rows.
 const endingByRow = `
 -- name: complete
 UPDATE outbox_messages AS o
@@ -31,7 +31,7 @@ WHERE state = 'leased' AND seq IN (SELECT g.value ->> 'seq' FROM json_each(?1) A
 RETURNING seq;
 `
 
-// D8: a dialect of an application's own, written for the first release, goes on working.
+// D8: a custom dialect written for the first release keeps working.
 func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	builtIn, err := fs.ReadFile(dialect.SQLite.SQL, "outbox.sql")
 	require.NoError(t, err)

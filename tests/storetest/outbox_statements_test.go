@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// D8: each statement of the outbox, with each of its arguments, in every mode. The suites, which take long, run in some.
+// D8: every outbox statement works with all its arguments in every driver mode. The slower
+// conformance suites run in only some modes.
 func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 	for _, d := range modes() {
 		t.Run(d.name, func(t *testing.T) {
@@ -29,8 +30,8 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 				ContentType: hostile, Source: hostile, OccurredAt: time.UnixMicro(-1).UTC(), DueAt: time.UnixMicro(1_700_000_000_123_456).UTC(),
 			}
 			rich.Message.Metadata.Set(hostile, hostile)
-			batch := []outboxstore.Envelope{rich, rich} // the second time, and all in the second round: find
-			for i := range 1001 {                       // more than one statement: reserve
+			batch := []outboxstore.Envelope{rich, rich} // duplicates exercise the "find" statement
+			for i := range 1001 {                       // too many for one statement, which exercises "reserve"
 				batch = append(batch, outboxstore.Envelope{Topic: "t", Message: message.NewMessage(fmt.Sprint(i), nil)})
 			}
 			for range 2 {
@@ -103,8 +104,8 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 	}
 }
 
-// withoutContext gives the stored envelope with the message that was sent, once their contents are
-// seen to be the same: two messages are never equal.
+// withoutContext returns got with want's message if the two messages have the same content. Distinct Message values
+// never compare equal.
 func withoutContext(got, want outboxstore.Envelope) outboxstore.Envelope {
 	if got.Message.Equals(want.Message) {
 		got.Message = want.Message

@@ -13,7 +13,7 @@ import (
 func TestOutbox(t *testing.T) {
 	for _, d := range databases {
 		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native"}, d.name) {
-			continue // claims, write-backs and operations have isolation and transactions of their own
+			continue // claims, status updates and admin operations use separate transactions with a fixed isolation level
 		}
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()

@@ -18,9 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// partitioning puts partitioned tables in the place of the library's, as people do where these grow large: every
-// query over several partitions meets rows that have the same place in different ones. The outbox's idempotency keys
-// are then unique within a topic only.
+// partitioning replaces the library's tables with partitioned ones, as users do for large tables. Rows in different
+// partitions can then have the same ctid. The outbox's idempotency keys become unique only within a topic.
 const partitioning = `
 DO $$
 DECLARE t record; part int;
@@ -50,8 +49,8 @@ CREATE UNIQUE INDEX ON outbox_messages (topic, message_id);
 CREATE UNIQUE INDEX ON outbox_messages (topic, tenant_id, idempotency_key) WHERE idempotency_key IS NOT NULL;
 `
 
-// A18, B7, C11: in a partitioned table what is to be purged, replayed or discarded is changed, and nothing that lies
-// in the same place of another partition. Every other row is meant.
+// A18, B7, C11: purging, replaying or discarding a row does not affect rows with the same ctid in other partitions.
+// Each case targets the even-numbered rows.
 func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 	const rows, day = 600, 24 * time.Hour
 	tables, err := migrate.Print(dialect.Postgres)
@@ -72,7 +71,7 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 	for name, c := range map[string]struct {
 		table, columns, values string
 		change                 func(context.Context) (int64, error)
-		changed                string // of the rows that are left
+		changed                string // SQL condition for changed rows; empty if they are deleted
 	}{
 		"processed": {"inbox_messages", "consumer, message_id, recorded_at", "'c' || n % 26, n, " + age, purge, ""},
 		"failures":  {"inbox_failures", "consumer, message_id, topic, attempts, last_error, last_failed_at", "'c' || n % 26, n, 't', 1, 'e', " + age, purge, ""},
@@ -100,7 +99,7 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 			func(ctx context.Context) (int64, error) {
 				return changed(out.DiscardAll(ctx, outboxstore.Filter{State: outboxstore.Dead, Tenant: "meant", Limit: rows}))
 			}, ""},
-		// What an expired lease has left gives way to the message that is accepted; the others are duplicates.
+		// An accepted message replaces a row whose lease has expired. The other messages are duplicates.
 		"expired": {"inbox_messages", "consumer, message_id, state, receipt, lease_until",
 			"'c', n, CASE WHEN " + meant + " THEN 'l' ELSE 'p' END::\"char\", CASE WHEN " + meant + " THEN 'r' END, now() - interval '1 hour'",
 			func(ctx context.Context) (accepted int64, err error) {
@@ -136,7 +135,7 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 	}
 }
 
-// A4, A14: tables that were changed so that the inbox cannot tell a duplicate any more are refused at the start.
+// A4, A14: startup fails if a change to the table prevents the inbox from detecting duplicates.
 func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
 	const byID = `ALTER TABLE inbox_messages RENAME TO old;
 		CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id)) PARTITION BY HASH (message_id);

@@ -12,11 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// role is what a service logs in as: it has on the library's tables what docs/security.md gives it
-// and nothing more. Whatever the suites do is done with that.
+// role is the database role that the suites log in as. On the library's tables, it has only the
+// grants listed in docs/security.md.
 type role struct{ name, grants string }
 
-// newRole makes the role, and drops it at the end with what it owns.
+// newRole creates a role. The role and its objects are dropped when the test ends.
 func newRole(t testing.TB, owner string) role {
 	documented, err := os.ReadFile("../../docs/security.md")
 	require.NoError(t, err)
@@ -29,8 +29,8 @@ func newRole(t testing.TB, owner string) role {
 	return r
 }
 
-// enter runs a script that makes a schema with the library's tables, as their owner, and gives the address
-// at which the role finds them. The suites make tables besides, so the role may do that as well.
+// enter runs script as the owner to create a schema with the library's tables, and returns a DSN for the role. The role
+// also gets CREATE on the schema, because the suites create extra tables.
 func (r role) enter(t testing.TB, owner, schema, script string) (dsn string) {
 	execute(t, owner, script+";\nGRANT USAGE, CREATE ON SCHEMA "+schema+" TO "+r.name+";\n"+r.grants)
 	address, err := url.Parse(owner)

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A14: a process must be able to start, and an operator to look, while others keep a SQLite file busy.
+// A14: startup checks and operator queries work while another connection holds SQLite's write lock.
 func TestA14_ReadingWaitsForNoWriter(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(1)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)

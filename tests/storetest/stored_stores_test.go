@@ -13,7 +13,7 @@ import (
 func TestStored(t *testing.T) {
 	for _, d := range databases {
 		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native"}, d.name) {
-			continue // claims and write-backs have isolation and transactions of their own
+			continue // claims and status updates use separate transactions with a fixed isolation level
 		}
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
@@ -31,7 +31,7 @@ func TestStored(t *testing.T) {
 			storetest.Stored(t, h)
 		})
 	}
-	// A17: the store in memory keeps the same promises.
+	// A17: the in-memory store gives the same guarantees.
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()
 		storetest.Stored(t, storetest.StoredHarness{New: func(testing.TB) (store, second storetest.StoredStore) {

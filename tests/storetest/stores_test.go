@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-// database is one way in which the suites run.
+// database is a configuration on which the suites run.
 type database struct {
 	name     string
 	driver   string
@@ -33,13 +33,13 @@ type database struct {
 	features storetest.Features
 	sqlx     bool
 	level    sql.IsolationLevel
-	mode     pgx.QueryExecMode // of pgx without database/sql
+	mode     pgx.QueryExecMode // for native pgx, without database/sql
 	binary   bool              // lib/pq's binary_parameters
 	options  []uow.SQLOption
 	parts    bool // the tables are partitioned
-	pooler   bool // PgBouncer stands before Postgres
-	stores   bool // the suite of the unit of work is left out: statements are what this one is about
-	rare     bool // the suites run on it only with WATERMILL_INBOX_FULL: others have all of it, or it only sends statements differently: see modes
+	pooler   bool // connect through PgBouncer
+	stores   bool // skip the unit-of-work suite, because only the stores' statements matter
+	rare     bool // run the suites only with WATERMILL_INBOX_FULL; other configurations or the tests over modes cover it
 }
 
 var (
@@ -76,7 +76,7 @@ func named(f storetest.Features) storetest.Features {
 	return f
 }
 
-// databases are all ways.
+// databases lists all configurations.
 var databases = []database{
 	{name: "sqlite", driver: "sqlite", dialect: dialect.SQLite, features: sqlite},
 	{name: "sqlite sqlx", driver: "sqlite", dialect: dialect.SQLite, features: sqlite, sqlx: true, rare: true},
@@ -106,16 +106,16 @@ var databases = []database{
 	{name: "pgx native simple protocol", dialect: dialect.Postgres, features: postgres, mode: pgx.QueryExecModeSimpleProtocol, stores: true, rare: true},
 }
 
-// suites are the ways on which the suites run.
+// suites lists the configurations that are enabled for this run.
 var suites = slices.DeleteFunc(slices.Clone(databases), func(d database) bool { return d.rare && os.Getenv("WATERMILL_INBOX_FULL") == "" })
 
-// firstRelease gives a dialect of an application's own, which was copied from that of the first release: its statements get the arguments that they got
-// then, and what it has no statements for is left out.
+// firstRelease returns a custom dialect copied from the first release. The stores must pass its statements their
+// original arguments, and skip features for which it has no statements.
 func firstRelease(d dialect.Dialect, directory string) dialect.Dialect {
 	return dialect.Dialect{Name: d.Name, SQL: os.DirFS("../../dialect/testdata/first_release/" + directory), Migrations: d.Migrations, Classify: d.Classify}
 }
 
-// modes are the ways that send statements differently, or other statements.
+// modes returns the configurations that differ in their statements or in how the driver sends them.
 func modes() (ways []database) {
 	ways = []database{
 		{name: "sqlite as in the first release", driver: "sqlite", dialect: firstRelease(dialect.SQLite, "sqlite"), features: sqlite},
@@ -168,7 +168,7 @@ func (d database) prepare(parent testing.TB) func(t testing.TB) *uow.UnitOfWork 
 	}
 }
 
-// parameter adds a parameter to a connection string, and those of the driver.
+// parameter adds the given parameter and the driver's parameters to a connection string.
 func (d database) parameter(t testing.TB, dsn, name, value string) string {
 	address, err := url.Parse(dsn)
 	require.NoError(t, err)
@@ -227,7 +227,7 @@ func TestInbox(t *testing.T) {
 			storetest.Inbox(t, harness)
 		})
 	}
-	// A17: the store in memory keeps the same promises.
+	// A17: the in-memory store gives the same guarantees.
 	t.Run("memory", func(t *testing.T) {
 		storetest.Inbox(t, storetest.InboxHarness{New: func(testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
 			work := uow.NewMemory()

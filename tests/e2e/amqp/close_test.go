@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
-// D5: Close does not wait for a broker that takes a connection and never says a word.
+// D5: Close does not wait for a broker that accepts the connection but never responds.
 func TestD5_CloseWhileConnecting(t *testing.T) {
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -56,7 +56,7 @@ func TestD5_CloseWhileConnecting(t *testing.T) {
 	require.Less(t, time.Since(began), 25*time.Second, "a try to connect may take 30 s")
 }
 
-// D5: nor does it wait for ever for one that was frozen later, however rare the heartbeats are.
+// D5: Close returns if the broker freezes after the handshake, even with a long heartbeat interval.
 func TestD5_CloseOnAFrozenBroker(t *testing.T) {
 	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
 	cfg := wmamqp.NewDurableQueueConfig(through)
@@ -70,14 +70,15 @@ func TestD5_CloseOnAFrozenBroker(t *testing.T) {
 	require.NoError(t, receive(t, closed))
 }
 
-// D5: Close ends by its time-out, whatever the broker does, with messages in flight on both sides: no heartbeat has to tell.
+// D5: Close respects its timeout with messages in flight in both directions. It does not rely on
+// heartbeats to detect a failed broker.
 func TestD5_CloseWithinItsTimeout(t *testing.T) {
 	const timeout = 2 * time.Second
 	server := servicetest.SharedRabbitMQ(t)
 	for name, hurt := range map[string]func(t *testing.T, proxy *proxytest.Proxy, p *rabbitmq.Publisher){
 		"a broker that is short of memory": func(t *testing.T, _ *proxytest.Proxy, p *rabbitmq.Publisher) {
 			alarm(t, server)
-			require.Eventually(t, func() bool { // it says so to who publishes
+			require.Eventually(t, func() bool { // the broker reports the alarm only to connections that publish
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
 				return errors.Is(p.Publish("nowhere", message.NewMessageWithContext(ctx, "m", nil)), rabbitmq.ErrBlocked)
@@ -106,7 +107,7 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 			for range 3 {
 				published(t, p, queue)
 			}
-			receive(t, in) // by a handler that goes on
+			receive(t, in) // left unacked, as if its handler were still running
 			hurt(t, proxy, p)
 			lost := make(chan error, 1)
 			go func() { lost <- p.Publish(queue, message.NewMessage("m", nil)) }()
@@ -122,7 +123,7 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 	}
 }
 
-// D5: nor does it wait for an application's own way to dial.
+// D5: Close does not wait for a custom Dial function.
 func TestD5_CloseWhileTheApplicationDials(t *testing.T) {
 	cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
 	dialing, end := make(chan struct{}), make(chan struct{})
@@ -141,7 +142,8 @@ func TestD5_CloseWhileTheApplicationDials(t *testing.T) {
 	close(end)
 }
 
-// D5: nor for one that is alive and hears nothing. Each of its heartbeats puts off the driver's own deadline.
+// D5: Close returns if the broker sends heartbeats but ignores requests. The driver's read deadline does not help,
+// because each heartbeat extends it.
 func TestD5_CloseOnADeafBroker(t *testing.T) {
 	for name, connected := range map[string]func(p *rabbitmq.Publisher) error{
 		"idle":                 func(p *rabbitmq.Publisher) error { return p.Ping(context.Background()) },

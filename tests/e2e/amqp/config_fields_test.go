@@ -19,22 +19,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// What becomes of each field of watermill-amqp's configuration.
+// The ways in which a field of watermill-amqp's configuration can be treated.
 const (
 	honoured   = "is honoured"
-	refused    = "is refused, with the reason" // by the function beside it
+	refused    = "is refused, with the reason" // tested with fate.refuse
 	ignored    = "has no effect, and its comment here says so"
 	toTopology = "is the topology builder's"
 )
 
 type fate struct {
 	is     string
-	refuse func(*wmamqp.Config) // sets what is refused
+	refuse func(*wmamqp.Config) // sets an invalid value
 }
 
 var fates = map[string]fate{
 	"Connection.AmqpURI":               {honoured, func(c *wmamqp.Config) { c.Connection.AmqpURI = "localhost" }},
-	"Connection.TLSConfig":             {honoured, func(c *wmamqp.Config) { c.Connection.TLSConfig = &tls.Config{MinVersion: tls.VersionTLS13} }}, // with amqp://
+	"Connection.TLSConfig":             {honoured, func(c *wmamqp.Config) { c.Connection.TLSConfig = &tls.Config{MinVersion: tls.VersionTLS13} }}, // invalid with an amqp:// URI
 	"Connection.AmqpConfig.SASL":       {is: honoured},
 	"Connection.AmqpConfig.Vhost":      {is: honoured},
 	"Connection.AmqpConfig.ChannelMax": {is: honoured},
@@ -65,7 +65,7 @@ var fates = map[string]fate{
 	"Queue.Exclusive":              {is: toTopology},
 	"Queue.NoWait":                 {is: toTopology},
 	"Queue.Arguments":              {toTopology, func(c *wmamqp.Config) { c.Queue.Arguments = amqp.Table{"x-queue-type": "stream"} }},
-	"QueueBind.GenerateRoutingKey": {is: toTopology}, // and see TestA14_QueueWithoutABindingKey
+	"QueueBind.GenerateRoutingKey": {is: toTopology}, // see also TestA14_QueueWithoutABindingKey
 	"QueueBind.NoWait":             {is: toTopology},
 	"QueueBind.Arguments":          {is: toTopology},
 	"Publish.GenerateRoutingKey":   {honoured, func(c *wmamqp.Config) { c.Publish.GenerateRoutingKey = nil }},
@@ -79,15 +79,15 @@ var fates = map[string]fate{
 	"Consume.Exclusive":            {is: honoured},
 	"Consume.NoLocal":              {is: honoured},
 	"Consume.NoWait":               {is: honoured},
-	"Consume.Qos.PrefetchCount":    {is: honoured}, // above 1; 1 is what every configuration has unasked
+	"Consume.Qos.PrefetchCount":    {is: honoured}, // only above 1, because every preset configuration sets 1
 	"Consume.Qos.PrefetchSize":     {is: honoured},
 	"Consume.Qos.Global":           {is: honoured},
 	"Consume.Arguments":            {honoured, func(c *wmamqp.Config) { c.Consume.Arguments = amqp.Table{"x-stream-offset": "first"} }},
 	"TopologyBuilder":              {is: honoured},
 }
 
-// A14: no field of the configuration is passed over in silence, also none that a later release of watermill-amqp or of the
-// driver adds.
+// A14: no configuration field is silently ignored. The test fails if a new release of watermill-amqp
+// or the driver adds a field.
 func TestA14_EveryFieldOfTheConfiguration(t *testing.T) {
 	require.ElementsMatch(t, fields("", reflect.TypeFor[wmamqp.Config]()), slices.Collect(maps.Keys(fates)))
 	for name, field := range fates {
@@ -110,7 +110,7 @@ func TestA14_EveryFieldOfTheConfiguration(t *testing.T) {
 	}
 }
 
-// fields names the fields of a configuration, and of those inside of it.
+// fields returns the field names of a configuration, including those of nested structs.
 func fields(of string, t reflect.Type) (names []string) {
 	for i := range t.NumField() {
 		field := t.Field(i)
@@ -127,8 +127,8 @@ func fields(of string, t reflect.Type) (names []string) {
 	return names
 }
 
-// A14: the publisher, too, pauses between tries to connect as the configuration says, for up to a second, and gives up one
-// as the address says.
+// A14: the publisher uses the configured reconnect backoff, capped at one second, and the connection
+// timeout in the URI.
 func TestA14_ConnectionSettings(t *testing.T) {
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -158,7 +158,7 @@ func TestA14_ConnectionSettings(t *testing.T) {
 	require.Greater(t, calls, 100, "a call that comes during the pause has the answer of the last try")
 }
 
-// A14: with watermill-amqp's own topology a queue that is bound to an exchange needs a key.
+// A14: watermill-amqp's default topology needs a routing key to bind a queue to an exchange.
 func TestA14_QueueWithoutABindingKey(t *testing.T) {
 	cfg := wmamqp.NewDurablePubSubConfig(servicetest.AMQPURL(t), wmamqp.GenerateQueueNameTopicName)
 	cfg.QueueBind.GenerateRoutingKey = nil
@@ -168,7 +168,7 @@ func TestA14_QueueWithoutABindingKey(t *testing.T) {
 	require.ErrorContains(t, s.SubscribeInitialize(topic()), "QueueBind.GenerateRoutingKey")
 }
 
-// D5: a function of the configuration that panics does not keep Close waiting.
+// D5: a panic in a configuration callback does not block Close.
 func TestD5_CloseAfterAPanicOfTheConfiguration(t *testing.T) {
 	cfg := queueConfig(t)
 	cfg.Queue.GenerateName = func(string) string { panic("planned") }
@@ -176,7 +176,7 @@ func TestD5_CloseAfterAPanicOfTheConfiguration(t *testing.T) {
 	require.PanicsWithValue(t, "planned", func() { _, _ = s.Subscribe(t.Context(), "t") })
 }
 
-// A name that is another one each time is that of one queue for a subscription.
+// Each subscription uses a single queue, even if GenerateName returns a new name on every call.
 func TestUniqueQueueNames(t *testing.T) {
 	url, name := servicetest.AMQPURL(t), topic()
 	cfg := wmamqp.NewDurablePubSubConfig(url, func(string) string { return topic() })

@@ -23,7 +23,7 @@ func (c counted) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// The messages of a call are written together, and in their order, also where some of them are the same.
+// The messages of one Publish call share network writes and stay in order, even if some are duplicates.
 func TestMessagesOfACallShareWrites(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()

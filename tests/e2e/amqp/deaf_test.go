@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// heartbeat is AMQP's frame for one.
+// heartbeat is an AMQP heartbeat frame.
 var heartbeat = []byte{8, 0, 0, 0, 0, 0, 0, 0xCE}
 
-// newDeaf stands before a broker and can make it one that is alive, as its heartbeats say, but hears nothing. RabbitMQ
-// is so to its publishers while an alarm of its memory or disk lasts.
+// newDeaf starts a proxy for a broker. While deaf is set, the proxy sends heartbeats but drops all other traffic. This
+// is how RabbitMQ appears to publishers during a memory or disk alarm.
 func newDeaf(t testing.TB, address string) (deaf *atomic.Bool, through string) {
 	u, err := url.Parse(address)
 	require.NoError(t, err)
@@ -41,7 +41,7 @@ func newDeaf(t testing.TB, address string) (deaf *atomic.Bool, through string) {
 	return deaf, u.String()
 }
 
-// between passes on what both say, until one of them has gone.
+// between relays traffic between the client and the broker until either disconnects.
 func between(client net.Conn, host string, deaf *atomic.Bool) {
 	broker, err := net.Dial("tcp", host)
 	if err != nil {
@@ -70,7 +70,7 @@ func between(client net.Conn, host string, deaf *atomic.Bool) {
 	}
 	for conn, rest := range map[net.Conn]<-chan []byte{client: heard, broker: said} {
 		_ = conn.Close()
-		for range rest { // lets its reader end
+		for range rest { // drain, so that the reading goroutine exits
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
 const wait = 30 * time.Second
 
-// queueConfig is watermill-amqp's configuration for a queue that has the topic's name.
+// queueConfig returns a watermill-amqp configuration that names each queue after its topic.
 func queueConfig(t testing.TB) wmamqp.Config {
 	return wmamqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
 }
@@ -41,10 +41,10 @@ func newSubscriber(t testing.TB, cfg rabbitmq.SubscriberConfig) *rabbitmq.Subscr
 	return s
 }
 
-// topic is a name that nobody else has.
+// topic returns a unique topic name.
 func topic() string { return "test_" + strings.ToLower(watermill.NewULID()) }
 
-// bare is a channel of the driver's own.
+// bare opens a channel directly with the AMQP driver.
 func bare(t testing.TB, url string) *amqp.Channel {
 	conn, err := amqp.Dial(url)
 	require.NoError(t, err)
@@ -54,7 +54,7 @@ func bare(t testing.TB, url string) *amqp.Channel {
 	return channel
 }
 
-// declare makes a queue for the length of the test.
+// declare creates a queue and deletes it when the test ends.
 func declare(t testing.TB, channel *amqp.Channel, name string) {
 	_, err := channel.QueueDeclare(name, true, false, false, false, nil)
 	require.NoError(t, err)
@@ -79,7 +79,8 @@ func receive[T any](t testing.TB, from <-chan T) T {
 	}
 }
 
-// published publishes until the broker has confirmed a message. A busy one may take longer than a short ConfirmTimeout.
+// published retries Publish until the broker confirms a message, because a busy broker can exceed a
+// short ConfirmTimeout.
 func published(t testing.TB, p *rabbitmq.Publisher, to string) {
 	t.Helper()
 	require.Eventually(t, func() bool { return p.Publish(to, message.NewMessage("m", nil)) == nil }, wait, time.Millisecond)

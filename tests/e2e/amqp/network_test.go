@@ -19,13 +19,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
-// C6, C5: a connection that is cut is nobody's fault, before the broker has the message and after;
-// the publisher connects again by itself.
+// C6, C5: a lost connection counts as an outage, whether or not the broker received the message. The publisher
+// reconnects automatically.
 func TestC6_ConnectionCut(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	for name, test := range map[string]struct {
-		stream string // what is lost: the message, or its confirmation
-		has    int    // how many messages the broker has afterwards
+		stream string // upstream drops the message, downstream its confirmation
+		has    int    // copies of the message that reach the broker
 	}{"before the broker has it": {"upstream", 0}, "before its confirmation": {"downstream", 1}} {
 		t.Run(name, func(t *testing.T) {
 			proxy, through := proxytest.NewURL(t, url)
@@ -34,7 +34,7 @@ func TestC6_ConnectionCut(t *testing.T) {
 			p := newPublisher(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through)})
 			require.NoError(t, p.Publish(queue, message.NewMessage("first", nil)))
 
-			proxy.Hurt(t, "timeout", test.stream, map[string]any{"timeout": 0}) // swallows everything
+			proxy.Hurt(t, "timeout", test.stream, map[string]any{"timeout": 0}) // drops all data
 			result := make(chan error, 1)
 			go func() { result <- p.Publish(queue, message.NewMessage("second", nil)) }()
 			if test.has > 0 {
@@ -43,7 +43,7 @@ func TestC6_ConnectionCut(t *testing.T) {
 			select {
 			case err := <-result:
 				require.Fail(t, "it was not confirmed", "%v", err)
-			case <-time.After(20 * time.Millisecond): // it waits
+			case <-time.After(20 * time.Millisecond): // Publish is still waiting
 			}
 			proxy.Cut()
 			requireUnavailable(t, receive(t, result), rabbitmq.ErrConnection)
@@ -58,7 +58,7 @@ func TestC6_ConnectionCut(t *testing.T) {
 	}
 }
 
-// C6: a broker that does not answer within ConfirmTimeout may have the message.
+// C6: exceeding ConfirmTimeout counts as an outage, not a rejection, because the broker may have received the message.
 func TestC6_NoConfirmationInTime(t *testing.T) {
 	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through), ConfirmTimeout: time.Second, AllowUnroutable: true})
@@ -68,8 +68,7 @@ func TestC6_NoConfirmationInTime(t *testing.T) {
 	proxy.Cut() // Close must not wait for an answer
 }
 
-// C6: a broker that is short of memory blocks its publishers. That is an outage; consumers go on, and
-// so do publishers when the alarm is over.
+// C6: a memory alarm blocks publishers, which counts as an outage. Publishing resumes when the alarm clears.
 func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 	server := servicetest.SharedRabbitMQ(t)
 	cfg := wmamqp.NewDurableQueueConfig(server.URL)
@@ -80,7 +79,7 @@ func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 
 	end := alarm(t, server)
 	require.Eventually(t, func() bool {
-		// RabbitMQ says that it has blocked a connection when that publishes the next time.
+		// RabbitMQ reports that a connection is blocked only after its next publish.
 		err := p.Publish(queue, message.NewMessage("m", nil))
 		if err != nil {
 			require.ErrorIs(t, err, outboxstore.ErrUnavailable)
@@ -94,17 +93,17 @@ func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 	published(t, p, queue)
 }
 
-// alarm makes the broker short of memory until the function that it returns is called, or the test ends.
+// alarm raises the broker's memory alarm until end is called or the test ends.
 func alarm(t *testing.T, server *services.Server) (end func()) {
 	t.Helper()
-	var once sync.Once // OnceFunc would make a panic of a failure
+	var once sync.Once // OnceFunc would turn a test failure into a panic
 	end = func() { once.Do(func() { ctl(t, server, "set_vm_memory_high_watermark", "0.6") }) }
 	t.Cleanup(end)
 	ctl(t, server, "set_vm_memory_high_watermark", "0")
 	return end
 }
 
-// addUser adds a user to the broker until the test ends, and gives the broker's address for it.
+// addUser creates a broker user for the duration of the test and returns a URL that logs in as that user.
 func addUser(t *testing.T, server *services.Server, name string) (url string) {
 	t.Helper()
 	ctl(t, server, "add_user", name, "word")
@@ -114,6 +113,6 @@ func addUser(t *testing.T, server *services.Server, name string) (url string) {
 
 func ctl(t *testing.T, server *services.Server, arguments ...string) {
 	t.Helper()
-	out, err := server.Ctl(context.WithoutCancel(t.Context()), arguments...) // also when the test is over
+	out, err := server.Ctl(context.WithoutCancel(t.Context()), arguments...) // also runs during cleanup
 	require.NoError(t, err, "%s", out)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
-// The server goes while the client goes on sending. See VerifyTestMain, which fails this package otherwise.
+// The server disconnects while the client keeps sending. goleak.VerifyTestMain detects any leaked goroutines.
 func TestProxyOfAServerThatIsGoneLeaksNothing(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

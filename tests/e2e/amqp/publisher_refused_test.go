@@ -22,8 +22,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C6: a message that no queue takes is refused by itself, whatever is in flight beside it, and the
-// error names exchange and routing key.
+// C6: an unroutable message is rejected without affecting other messages in flight. The error names
+// the exchange and the routing key.
 func TestC6_UnroutableIsARejection(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -41,7 +41,7 @@ func TestC6_UnroutableIsARejection(t *testing.T) {
 			to, want = "nowhere_"+name, rabbitmq.ErrUnroutable
 		}
 		all.Go(func() {
-			// The same id on both sides: a return must not be laid at the wrong door.
+			// Routable and unroutable messages share IDs, so a return cannot be matched by ID alone.
 			if err := p.Publish(to, message.NewMessage(fmt.Sprint("m", i/6), nil)); !errors.Is(err, want) {
 				failed <- fmt.Sprint(to, err)
 			}
@@ -58,8 +58,8 @@ func TestC6_UnroutableIsARejection(t *testing.T) {
 	require.NoError(t, lax.Publish("nowhere_"+name, message.NewMessage("m", nil)))
 }
 
-// C6: an exchange that does not exist makes the broker close the channel. Its messages are refused;
-// others that were in flight are not counted as refused, and go through when they are published again.
+// C6: publishing to a missing exchange makes the broker close the channel. Only the messages for that exchange are
+// rejected. Other messages in flight succeed when retried.
 func TestC6_MissingExchangeIsARejection(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -90,7 +90,7 @@ func TestC6_MissingExchangeIsARejection(t *testing.T) {
 				}
 				return
 			}
-			for { // as the forwarder does
+			for { // retry, as the forwarder does
 				err := p.Publish(name, message.NewMessage(fmt.Sprint("good", i), nil))
 				if err == nil {
 					return
@@ -108,7 +108,8 @@ func TestC6_MissingExchangeIsARejection(t *testing.T) {
 	require.Positive(t, rejected)
 }
 
-// C6: the broker calls the default exchange by another name when it refuses what was published to it.
+// C6: a permission error for the default exchange is recognized, although the broker reports that
+// exchange under a different name.
 func TestC6_DefaultExchangeThatMayNotBeWrittenTo(t *testing.T) {
 	server := servicetest.SharedRabbitMQ(t)
 	url := addUser(t, server, "writer")
@@ -119,12 +120,13 @@ func TestC6_DefaultExchangeThatMayNotBeWrittenTo(t *testing.T) {
 	}
 }
 
-// C6: what the broker refuses without saying which message it means is found by publishing them one by one.
+// C6: if the broker's error does not identify the bad message, the publisher finds it by publishing
+// messages one at a time.
 func TestC6_UnexplainedRefusalFindsTheGuilty(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
 	declare(t, channel, name)
-	// The broker refuses a user-id that is not the connection's.
+	// The broker rejects a user-id that differs from the connection's user.
 	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	var all sync.WaitGroup
@@ -157,7 +159,7 @@ func TestC6_UnexplainedRefusalFindsTheGuilty(t *testing.T) {
 	}
 }
 
-// forging gives one message a user that is not the connection's.
+// forging gives one message a user-id that differs from the connection's user.
 type forging struct{ rabbitmq.Marshaler }
 
 func (f forging) Marshal(msg *message.Message) (amqp.Publishing, error) {
@@ -168,8 +170,8 @@ func (f forging) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	return p, err
 }
 
-// C6: a queue that is full and rejects publications says so by a nack. Its messages wait, without being rejected and without
-// holding up others.
+// C6: a full queue with reject-publish nacks new messages. They wait in the outbox without counting as rejected or
+// blocking other topics.
 func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name, other := bare(t, cfg.Connection.AmqpURI), topic(), topic()
@@ -203,7 +205,7 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- f.Run(ctx) }()
 	require.Eventually(t, func() bool { return ready(t, channel, other) == 5 }, wait, time.Millisecond)
-	for range 6 { // one after the other, as there is room
+	for range 6 { // each Get makes room for the next message
 		require.Eventually(t, func() bool {
 			_, there, err := channel.Get(name, true)
 			require.NoError(t, err)
@@ -220,12 +222,12 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 	require.Equal(t, 1, log.Count("error", "event=outbox_topic_busy", name), "%s", log)
 }
 
-// C6: the plugin for delayed messages returns what it will deliver later.
+// C6: the delayed-message plugin returns messages that it will deliver later, so those returns are not errors.
 func TestC6_DelayingExchangeReturnsWhatItTakes(t *testing.T) {
 	cfg := wmamqp.NewDurablePubSubConfig(servicetest.AMQPURL(t), nil)
 	name := topic()
 	channel := bare(t, cfg.Connection.AmqpURI)
-	require.NoError(t, channel.ExchangeDeclare(name, "fanout", true, false, false, false, nil)) // it has no queue
+	require.NoError(t, channel.ExchangeDeclare(name, "fanout", true, false, false, false, nil)) // no queue is bound
 	t.Cleanup(func() { _ = channel.ExchangeDelete(name, false, false) })
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
 	requireRejected(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(name, message.NewMessage("m", nil)), rabbitmq.ErrUnroutable)
@@ -233,7 +235,7 @@ func TestC6_DelayingExchangeReturnsWhatItTakes(t *testing.T) {
 	require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(name, message.NewMessage("m", nil)))
 }
 
-// C6: an exchange that cannot be declared, here of a plugin that is missing, is neither an outage nor any message's fault.
+// C6: failing to declare an exchange, here because of a missing plugin, is neither an outage nor a rejection.
 func TestC6_ExchangeOfAnUnknownType(t *testing.T) {
 	cfg := wmamqp.NewDurablePubSubConfig(servicetest.AMQPURL(t), nil)
 	cfg.Exchange.Type = "x-nowhere"
@@ -253,8 +255,7 @@ func TestC6_ExchangeOfAnUnknownType(t *testing.T) {
 	require.Contains(t, []int{1, 2}, log.Count("info", "Connected"), "the publisher reconnects at most once")
 }
 
-// C6: a message fits into the frames that the broker and this side have agreed on, or is rejected and costs nobody the
-// connection.
+// C6: a message whose headers exceed the negotiated frame size is rejected, and the connection stays open.
 func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -267,7 +268,7 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 		return msg
 	}
 	taken, longest := 0, 0
-	for n := 7900; n < 8200; n++ { // whatever else is in the frame
+	for n := 7900; n < 8200; n++ { // a range, because the frame's overhead is not known exactly
 		err := p.Publish(name, long(n))
 		if err == nil {
 			taken++
@@ -287,13 +288,13 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 	require.Equal(t, taken+2, ready(t, channel, name))
 
 	many := message.NewMessage("m", nil)
-	for i := range 8192 { // and one for the id
+	for i := range 8192 { // the ID adds one more header
 		many.Metadata.Set(fmt.Sprint(i), "")
 	}
 	requireRejected(t, p.Publish(name, many), rabbitmq.ErrInvalid)
 }
 
-// C6: the driver writes into what it is given, and one configuration may serve many.
+// C6: publishers can share a configuration, although the driver modifies the one that it receives.
 func TestC6_SharedConnectionConfiguration(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -315,7 +316,7 @@ func TestC6_SharedConnectionConfiguration(t *testing.T) {
 	require.Equal(t, amqp.Table{"connection_name": "billing"}, cfg.Connection.AmqpConfig.Properties)
 }
 
-// C6: what AMQP cannot have is the message's fault whoever has marshaled it, and costs nobody the connection.
+// C6: a message that exceeds AMQP's limits is rejected with any marshaler, and the connection stays open.
 func TestC6_InvalidMessageOfAnotherMarshaler(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -333,8 +334,8 @@ func TestC6_InvalidMessageOfAnotherMarshaler(t *testing.T) {
 	require.NoError(t, p.Publish(name, message.NewMessage("good", nil)))
 }
 
-// C6: a message's own context, and a broker that cannot be reached, are nobody's fault. The password
-// is nowhere to be read.
+// C6: an unreachable broker and a canceled message context both count as outages. The error does not
+// reveal the password.
 func TestC6_NoBrokerIsAnOutage(t *testing.T) {
 	cfg := wmamqp.NewDurableQueueConfig("amqp://user:secret@127.0.0.1:1/")
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
@@ -351,7 +352,8 @@ func TestC6_NoBrokerIsAnOutage(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// C6: what the marshaler lets through fits into the frame that the broker allows, with every property at its longest.
+// C6: the largest metadata that the marshaler accepts fits in the broker's frame, even with every
+// property at its maximum length.
 func TestC6_LargestMetadataIsTaken(t *testing.T) {
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: queueConfig(t), AllowUnroutable: true})
 	msg := message.NewMessage(strings.Repeat("i", 255), nil)
@@ -362,7 +364,7 @@ func TestC6_LargestMetadataIsTaken(t *testing.T) {
 		msg.Metadata.Set(property, strings.Repeat("p", 255))
 	}
 	msg.Metadata.Set("large", "")
-	free := func() int { // what is left for the value
+	free := func() int { // bytes available for the value
 		n := 0
 		for ; ; n += 256 {
 			msg.Metadata.Set("large", strings.Repeat("x", n+256))

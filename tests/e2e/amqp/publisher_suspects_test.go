@@ -24,12 +24,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
-// hold keeps the broker's answers back until the proxy heals.
+// hold delays the broker's responses until proxy.Heal is called.
 func hold(t *testing.T, proxy *proxytest.Proxy) {
 	proxy.Hurt(t, "latency", "downstream", map[string]any{"latency": 600_000})
 }
 
-// tapped is a publisher that shows what it has sent.
+// tapped is a publisher that records the bytes that it sends.
 type tapped struct {
 	*rabbitmq.Publisher
 	mu   sync.Mutex
@@ -59,7 +59,7 @@ func (c tap) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// underWay publishes a message whose answer is held back, and returns when it is sent.
+// underWay starts publishing a message and returns once it is sent. The caller must have called hold.
 func (p *tapped) underWay(t *testing.T, ctx context.Context, to, id string) (result chan error) {
 	result = make(chan error, 1)
 	mark := []byte(watermill.NewULID())
@@ -73,7 +73,7 @@ func (p *tapped) underWay(t *testing.T, ctx context.Context, to, id string) (res
 	return result
 }
 
-// unawaited publishes a message whose answer is held back, and stops waiting for it.
+// unawaited is like underWay, but then cancels the Publish call.
 func (p *tapped) unawaited(t *testing.T, to, id string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	result := p.underWay(t, ctx, to, id)
@@ -81,8 +81,8 @@ func (p *tapped) unawaited(t *testing.T, to, id string) {
 	requireUnavailable(t, receive(t, result), rabbitmq.ErrUnconfirmed)
 }
 
-// C6, C5: returns of messages that nobody waits for any more neither hold up the answers for others,
-// nor make an unroutable message pass for published.
+// C6, C5: late returns for canceled Publish calls do not block other calls, and do not make an
+// unroutable message look published.
 func TestC6_LateReturnsHurtNobody(t *testing.T) {
 	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
 	p := newTapped(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through), MaxInFlight: 1})
@@ -97,7 +97,8 @@ func TestC6_LateReturnsHurtNobody(t *testing.T) {
 	}
 }
 
-// C6: a message over which the broker ends the connection is no outage, which would stop the others again and again.
+// C6: a message that makes the broker close the connection does not count as an outage. If it did, each retry would
+// pause all other messages.
 func TestC6_MessageThatEndsTheConnection(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -117,7 +118,7 @@ func TestC6_MessageThatEndsTheConnection(t *testing.T) {
 	published(t, p, name)
 }
 
-// C6: a message is not rejected because of one whose caller no longer waits.
+// C6: a valid message is not blamed for an invalid message whose Publish call was canceled.
 func TestC6_AbandonedGuiltyMessage(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	proxy, through := proxytest.NewURL(t, url)
@@ -135,8 +136,7 @@ func TestC6_AbandonedGuiltyMessage(t *testing.T) {
 	require.NoError(t, p.Publish(name, message.NewMessage("other", nil)))
 }
 
-// C6: what a user may not write to one routing key of a topic exchange is not held against
-// messages with another.
+// C6: a permission error for one routing key of a topic exchange does not reject messages with other keys.
 func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
 	server := servicetest.SharedRabbitMQ(t)
 	url := addUser(t, server, "writer")
@@ -159,7 +159,7 @@ func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
 	requireUnavailable(t, receive(t, good), rabbitmq.ErrConnection)
 }
 
-// C6: the message is found whose refusal does not name it however many others are published all the time.
+// C6: even under constant load, the publisher finds a bad message that the broker's error does not identify.
 func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -186,7 +186,7 @@ func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 		if err = p.Publish(name, message.NewMessage("forged", nil)); errors.Is(err, outboxstore.ErrRejected) {
 			break
 		}
-		before := sent.Load() // it comes again after many others, as a row does
+		before := sent.Load() // retry after many other messages, as the forwarder would
 		require.Eventually(t, func() bool { return sent.Load() > before+500 }, wait, time.Millisecond)
 	}
 	cancel()
@@ -195,8 +195,8 @@ func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 	require.Zero(t, rejected.Load())
 }
 
-// C6, D5: a broker that is frozen holds up neither a publication nor Close until heartbeats tell,
-// also where a channel is to be opened or an exchange declared.
+// C6, D5: Publish and Close do not wait for a heartbeat timeout on a frozen broker, even while opening a channel or
+// declaring an exchange.
 func TestC6_FrozenBroker(t *testing.T) {
 	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
 	cfg := wmamqp.NewDurablePubSubConfig(through, nil)
@@ -214,7 +214,7 @@ func TestC6_FrozenBroker(t *testing.T) {
 	require.NoError(t, receive(t, result))
 }
 
-// D6: no part of a password is in an error, also where the address cannot be read because of it.
+// D6: errors reveal no part of a password, even if the password makes the URI unparsable.
 func TestD6_PasswordsThatAreNotEscaped(t *testing.T) {
 	for _, special := range []string{"#", "/", "?", "%zz", " "} {
 		cfg := wmamqp.NewDurableQueueConfig("amqp://user:sec" + special + "ret@127.0.0.1:1/")

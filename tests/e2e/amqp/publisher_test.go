@@ -31,7 +31,7 @@ func requireUnavailable(t *testing.T, err, is error) {
 	require.ErrorIs(t, err, is)
 }
 
-// C5: when Publish returns nil the broker has the message, whole, persistent and in order.
+// C5: when Publish returns nil, the messages are in the queue: intact, persistent and in order.
 func TestC5_PublishedMessagesAreInTheQueue(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -50,7 +50,7 @@ func TestC5_PublishedMessagesAreInTheQueue(t *testing.T) {
 	}
 }
 
-// C5: many callers at once, also with the same message, share one channel.
+// C5: concurrent callers can share a channel, even if they publish identical messages.
 func TestC5_ConcurrentCallers(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -66,7 +66,7 @@ func TestC5_ConcurrentCallers(t *testing.T) {
 	require.Equal(t, 20*cap(errs), ready(t, channel, name))
 }
 
-// C5: of several messages each has its own result.
+// C5: Publish reports a separate result for each message.
 func TestC5_PartialSuccess(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
@@ -84,7 +84,7 @@ func TestC5_PartialSuccess(t *testing.T) {
 	require.Equal(t, 3, ready(t, channel, name))
 }
 
-// D5: Close waits, may come twice and at any time; afterwards nothing is taken.
+// D5: Close can be called repeatedly and concurrently with Publish. After Close returns, Publish fails.
 func TestD5_PublisherCloses(t *testing.T) {
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queueConfig(t)}, nil)
 	require.NoError(t, err)
@@ -106,7 +106,7 @@ func TestD5_PublisherCloses(t *testing.T) {
 	require.Equal(t, "rabbitmq.Publisher", p.String())
 }
 
-// D4: every fault of the configuration at once, each with its field; nothing is opened.
+// D4: validation names all invalid fields in one error, without connecting.
 func TestD4_ConfigurationFaults(t *testing.T) {
 	_, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{
 		Config:         wmamqp.Config{Publish: wmamqp.PublishConfig{Transactional: true, Immediate: true}},

@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// poison puts a message into a queue that has more headers than Go's driver reads.
+// poison publishes a message with more headers than the Go driver can read.
 func poison(t *testing.T, channel *amqp.Channel, queue string) {
 	headers := amqp.Table{}
 	for i := range 8193 {
@@ -22,7 +22,7 @@ func poison(t *testing.T, channel *amqp.Channel, queue string) {
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{Headers: headers}))
 }
 
-// A4: nor does it keep others from their start.
+// A4: an unreadable message does not prevent subscriptions to other queues from starting.
 func TestA4_UnreadableMessageAtTheStart(t *testing.T) {
 	cfg := queueConfig(t)
 	channel := bare(t, cfg.Connection.AmqpURI)
@@ -45,7 +45,8 @@ func TestA4_UnreadableMessageAtTheStart(t *testing.T) {
 	}
 }
 
-// A4: with each loss the broker counts what was on its way as delivered. The neighbours do not use up their queue's limit.
+// A4: each lost connection raises the delivery count of all messages in flight. An unreadable message must not push the
+// others over the queue's delivery limit.
 func TestA4_UnreadableMessageSparesItsNeighbours(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
@@ -66,7 +67,8 @@ func TestA4_UnreadableMessageSparesItsNeighbours(t *testing.T) {
 	}
 }
 
-// A4: a message that Go's driver cannot read ends the connection. It does so to its own queue alone, and a line names that.
+// A4: a message that the Go driver cannot read closes the connection. Only its queue is blocked, and
+// the log names that queue.
 func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, unreadable, healthy := bare(t, cfg.Connection.AmqpURI), topic(), topic()
@@ -86,7 +88,7 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 	require.False(t, log.Has("error", "at the head of this queue", healthy), "%s", log)
 
 	losses := log.Count("error", "at the head of this queue", unreadable)
-	for i := range 20 { // while it goes on
+	for i := range 20 { // while the unreadable queue keeps failing
 		fill(t, channel, healthy, 1)
 		receive(t, in).Ack()
 		require.Eventually(t, func() bool { return i < 19 || log.Count("error", "at the head of this queue", unreadable) > losses }, wait, time.Millisecond)
@@ -95,7 +97,7 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 
 	_, err = channel.QueuePurge(unreadable, false)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { // between two tries the message is in the queue
+	require.Eventually(t, func() bool { // the purge removes the message only between two deliveries
 		_, err = channel.QueuePurge(unreadable, false)
 		require.NoError(t, err)
 		fill(t, channel, unreadable, 1)
@@ -108,7 +110,7 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 		}
 	}, wait, time.Millisecond)
 
-	require.Eventually(t, func() bool { // later as many come at a time as from any other queue
+	require.Eventually(t, func() bool { // the queue eventually delivers several messages at a time again
 		fill(t, channel, unreadable, 2)
 		first := receive(t, unread)
 		defer first.Ack()

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// quorum declares a queue that drops what has come too often.
+// quorum declares a quorum queue with the given delivery limit.
 func quorum(t *testing.T, cfg *wmamqp.Config, limit int) (channel *amqp.Channel, queue string) {
 	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(limit)}
 	channel, queue = bare(t, cfg.Connection.AmqpURI), topic()
@@ -22,7 +22,7 @@ func quorum(t *testing.T, cfg *wmamqp.Config, limit int) (channel *amqp.Channel,
 	return channel, queue
 }
 
-// counts are how often the broker says that the messages of a queue have come.
+// counts fetches n messages from a queue and returns their delivery counts.
 func counts(t *testing.T, channel *amqp.Channel, queue string, n int) (all []int64) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -37,8 +37,8 @@ func counts(t *testing.T, channel *amqp.Channel, queue string, n int) (all []int
 	return all
 }
 
-// A20: a restart costs a message that waits one delivery of its queue's limit at most, also one that is given back by a
-// router that closes. So ten restarts lose nothing.
+// A20: a restart adds at most one to a waiting message's delivery count, even if the closing router requeues the
+// message. Ten restarts therefore lose nothing.
 func TestA20_RestartsSpendTheLimitOnceEach(t *testing.T) {
 	const messages, restarts = 40, 10
 	for name, begun := range map[string]bool{"none was taken": false, "one was given back": true} {
@@ -65,7 +65,8 @@ func TestA20_RestartsSpendTheLimitOnceEach(t *testing.T) {
 	}
 }
 
-// A4: what a quorum queue writes into a message that comes again is no text, and watermill-amqp's marshalers fail on it.
+// A4: a quorum queue adds a non-string header to a redelivered message, which watermill-amqp's marshalers cannot read.
+// The subscriber must still deliver the message.
 func TestA4_RedeliveriesWithMarshalersOfWatermill(t *testing.T) {
 	hook := func(p amqp.Publishing) amqp.Publishing { p.ContentType = "application/json"; return p }
 	for name, marshaler := range map[string]wmamqp.Marshaler{
@@ -83,7 +84,7 @@ func TestA4_RedeliveriesWithMarshalersOfWatermill(t *testing.T) {
 			p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 			sent := message.NewMessage("order-1", []byte("{}"))
 			sent.Metadata.Set("trace", "1")
-			for range 2 { // sent on, it is the same
+			for range 2 { // the second round republishes the received message
 				require.NoError(t, p.Publish(queue, sent))
 				receive(t, in).Nack()
 				again := receive(t, in)

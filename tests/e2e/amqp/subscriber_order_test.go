@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
-// With one message in flight none overtakes another: not one that is put back, and not one that is
-// still being handled when its connection is lost.
+// With InFlight set to 1, order is preserved even if a message is requeued or the connection is lost
+// while it is being handled.
 func TestOneAtATimeKeepsTheOrder(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	proxy, through := proxytest.NewURL(t, url)

@@ -10,7 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// Two handlers on one queue get a part of its messages each, which nobody wants who has not said so.
+// Two handlers on one queue split its messages, which is rarely intended.
 func TestSharedQueueIsReported(t *testing.T) {
 	const warning = "subscriptions share this queue"
 	log, queue := testlog.New(), topic()
@@ -24,7 +24,7 @@ func TestSharedQueueIsReported(t *testing.T) {
 	first, err := s.Subscribe(ctx, queue)
 	require.NoError(t, err)
 	cancel()
-	for range first { // until it is closed
+	for range first { // wait for the channel to close
 	}
 	_, err = s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
@@ -34,7 +34,7 @@ func TestSharedQueueIsReported(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 1, log.Count("error", warning, queue), "%s", log)
 
-	// Most handlers have a subscriber of their own.
+	// Sharing is also detected across subscribers, because most handlers have a separate subscriber.
 	another, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queueConfig(t)}, log)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, another.Close()) })

@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
 )
 
-// fill publishes n messages, m0 first, by the driver alone.
+// fill publishes n messages, starting with m0, directly with the AMQP driver.
 func fill(t *testing.T, channel *amqp.Channel, queue string, n int) {
 	require.NoError(t, channel.Confirm(false))
 	for i := range n {
@@ -30,14 +30,13 @@ func fill(t *testing.T, channel *amqp.Channel, queue string, n int) {
 // drained checks that nothing is left in a queue, ready or unacknowledged.
 func drained(t *testing.T, channel *amqp.Channel, queue string) {
 	t.Helper()
-	require.Eventually(t, func() bool { // what was unacknowledged is ready once its channel is closed
+	require.Eventually(t, func() bool { // unacked messages become ready when their channel closes
 		return ready(t, channel, queue) == 0
 	}, wait, time.Millisecond)
 }
 
-// Many messages are in flight at a time, as many as the window has room for, and each that is
-// settled makes room for the next. For a batch handler it has room for two batches, unless somebody
-// has set it.
+// The subscriber delivers messages up to its in-flight limit, and each ack makes room for another. For a batch handler,
+// the default limit is two batches.
 func TestA4_WindowIsFullAndNoMore(t *testing.T) {
 	cfg := queueConfig(t)
 	channel := bare(t, cfg.Connection.AmqpURI)
@@ -70,7 +69,7 @@ func TestA4_WindowIsFullAndNoMore(t *testing.T) {
 				require.Fail(t, "more than the window", msg.UUID)
 			case <-time.After(20 * time.Millisecond):
 			}
-			// While the first one stays in flight the others are handled behind it, window after window.
+			// An unacked first message does not block the rest of the queue.
 			first := flying[0]
 			for _, msg := range flying[1:] {
 				msg.Ack()
@@ -85,8 +84,8 @@ func TestA4_WindowIsFullAndNoMore(t *testing.T) {
 	}
 }
 
-// A20: what is not handed over, and what is not settled in time, is delivered to the next one; what is
-// settled while the subscription ends is acknowledged.
+// A20: an ack during shutdown reaches the broker. Messages that are undelivered, or not acked within CloseTimeout,
+// return to the queue.
 func TestA20_ClosingSubscriber(t *testing.T) {
 	for name, end := range map[string]func(*rabbitmq.Subscriber, context.CancelFunc){
 		"Close": func(s *rabbitmq.Subscriber, _ context.CancelFunc) { _ = s.Close() }, "context": func(_ *rabbitmq.Subscriber, cancel context.CancelFunc) { cancel() },
@@ -128,8 +127,8 @@ func TestA20_ClosingSubscriber(t *testing.T) {
 	}
 }
 
-// A11: a consumer that the broker cancels, because its queue was deleted, yields no message; the queue
-// is declared again and consumed.
+// A11: when the queue is deleted and the broker cancels the consumer, no spurious message is delivered. The subscriber
+// declares the queue again and resumes.
 func TestA11_CancelledConsumerIsNoMessage(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
@@ -152,8 +151,8 @@ func TestA11_CancelledConsumerIsNoMessage(t *testing.T) {
 	_, _ = channel.QueueDelete(queue, false, false, false)
 }
 
-// A19: a connection that is lost comes back by itself. What was in flight is delivered again, marked
-// as a redelivery, and its late acknowledgement does no harm.
+// A19: the subscriber reconnects automatically. Messages that were in flight arrive again, marked as redelivered, and a
+// late ack is harmless.
 func TestA19_SubscriberReconnects(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	proxy, through := proxytest.NewURL(t, url)
@@ -168,7 +167,7 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 	proxy.Cut()
 	proxy.Restore(t)
 	again := map[string]bool{}
-	for len(again) == 0 { // a new channel has delivered: the old one is gone
+	for len(again) == 0 { // a redelivery proves that the old channel has been replaced
 		if msg := receive(t, in); s.Redelivered(msg) {
 			again[msg.UUID] = true
 			msg.Ack()
@@ -190,7 +189,7 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 	drained(t, channel, queue)
 }
 
-// D6: a marshaler of the application's that fails does not make a loop.
+// D6: an error from a custom marshaler does not cause a redelivery loop.
 func TestD6_MarshalerThatFails(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
@@ -216,11 +215,11 @@ func (f failing) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	return f.Marshaler.Unmarshal(d)
 }
 
-// A14: what cannot be declared or consumed fails at the start, with the names of topic and queue.
+// A14: Subscribe fails if the queue cannot be declared or consumed. The error names the topic and the queue.
 func TestA14_SubscribeFailsAtTheStart(t *testing.T) {
 	cfg := queueConfig(t)
 	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
-	_, err := channel.QueueDeclare(queue, false, true, false, false, nil) // unlike what the configuration says
+	_, err := channel.QueueDeclare(queue, false, true, false, false, nil) // conflicts with the configuration
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
@@ -236,8 +235,7 @@ func TestA14_SubscribeFailsAtTheStart(t *testing.T) {
 	require.NotContains(t, err.Error(), "secret")
 }
 
-// A nacked message goes back, or, if so configured, to the queue's dead-letter exchange. One that the
-// router gives back comes again in either case.
+// Nack requeues a message, or dead-letters it if NoRequeueOnNack is set. GiveBack always requeues it.
 func TestNackRequeuesOrDeadLetters(t *testing.T) {
 	for _, noRequeue := range []bool{false, true} {
 		cfg := queueConfig(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// sealed is an application's marshaler, which for a while cannot read message m0.
+// sealed is a custom marshaler that cannot read message m0 while broken is set.
 type sealed struct {
 	rabbitmq.Marshaler
 	broken *atomic.Bool
@@ -34,7 +34,7 @@ func (s sealed) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	return msg, err
 }
 
-// unreading runs a router whose subscriber has such a marshaler, and gives what its handler gets.
+// unreading runs a router whose subscriber uses a sealed marshaler. The handler reports each message on handled.
 func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broken *atomic.Bool, handled chan string, log *testlog.Logger, stop func()) {
 	cfg := queueConfig(t)
 	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
@@ -46,7 +46,7 @@ func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broke
 	with(&settings)
 	r, err := router.New(settings, log)
 	require.NoError(t, err)
-	wrapped := struct{ message.Subscriber }{newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 1})} // as applications do
+	wrapped := struct{ message.Subscriber }{newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 1})} // applications often wrap subscribers
 	r.AddConsumerHandler("h", queue, wrapped, func(msg *message.Message) error {
 		handled <- fmt.Sprintf("%s %s", msg.UUID, msg.Payload)
 		return nil
@@ -61,8 +61,8 @@ func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broke
 	}
 }
 
-// A11, B7: what a marshaler of the application's cannot read is kept as a dead row and holds up nobody. Replayed, it is read
-// again; handled before, it is a duplicate.
+// A11, B7: a message that a custom marshaler cannot read is stored as dead and does not block the queue. A replay
+// unmarshals it again, and skips it if it was already handled.
 func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 	var store *inboxstore.Memory
 	send, broken, handled, log, stop := unreading(t, func(cfg *router.Config) { store = cfg.Inbox.(*inboxstore.Memory) })
@@ -80,7 +80,7 @@ func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 		_, err := store.ReplayDead(t.Context(), dead()[0].Seq)
 		require.NoError(t, err)
 	}
-	replay() // too early
+	replay() // the marshaler is still broken
 	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond, "%s", log)
 	broken.Store(false)
 	replay()
@@ -99,7 +99,7 @@ func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 	stop()
 }
 
-// A11: where nothing keeps it, it is rejected, and the log says so.
+// A11: without an inbox to store it, an unreadable message is rejected and logged.
 func TestA11_UnreadableMessageWithoutInbox(t *testing.T) {
 	send, broken, handled, log, stop := unreading(t, func(cfg *router.Config) { cfg.EnableInbox = router.Off })
 	broken.Store(true)

@@ -21,12 +21,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The consumers. Billing's failed messages are nacked, and come again from the broker. Shipping's wait in the inbox. Careless has no inbox.
+// The consumer names. Billing nacks failed messages, so the broker redelivers them. Shipping retries them from the
+// inbox. Careless has no inbox.
 const billing, shipping, careless = "billing", "shipping", "careless"
 
 var errPlanned = errors.New("planned")
 
-// consume is the main program of a process that handles the orders of a run, until its standard input ends.
+// consume is the main function of a consumer process. It handles orders until its standard input is closed.
 func consume(r run) error {
 	logger := watermill.NewSlogLoggerWithLevelMapping(slog.New(slog.NewTextHandler(os.Stderr, nil)), map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelDebug})
 	db, err := sqlx.Open("postgres", r.DSN)
@@ -44,7 +45,7 @@ func consume(r run) error {
 	consumers, err := router.New(router.Config{
 		UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, Publisher: publisher,
 		Retry: router.Retry{Tries: 1},
-		// What a killed process had in hand is free after seconds, not after a minute.
+		// Short leases release a killed process's messages in seconds instead of a minute.
 		Forwarder: outboxstore.ForwarderConfig{Lease: 2 * time.Second, Poll: 100 * time.Millisecond, Classifier: outboxstore.ClassifierFunc(transport.classify)},
 		Accepted:  inboxstore.SubscriberConfig{Lease: 2 * time.Second, Poll: 100 * time.Millisecond},
 	}, logger)
@@ -52,7 +53,7 @@ func consume(r run) error {
 		return err
 	}
 
-	// write is what every handler does first.
+	// write records the message's effect. Every handler calls it first.
 	write := func(msg *message.Message, consumer string) error {
 		tx, err := uow.Tx[*sqlx.Tx](msg.Context())
 		if err != nil {
@@ -61,7 +62,7 @@ func consume(r run) error {
 		if _, err := tx.ExecContext(msg.Context(), `INSERT INTO effects SELECT $1, $2::json #>> '{}'`, consumer, string(msg.Payload)); err != nil {
 			return err
 		}
-		fmt.Println(consumer) // now the process may be killed
+		fmt.Println(consumer) // tells the parent that it may kill this process now
 		if rand.IntN(10) == 0 {
 			return errPlanned
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// crew are the processes that handle the orders: this test's binary, run again. Now and then the one that is at work is
-// killed, and another takes its place.
+// crew manages the consumer processes, which run this test binary. It periodically kills a process in the middle of a
+// handler and starts a replacement.
 type crew struct {
 	run       run
 	afterKill func() error // runs before the next process starts
@@ -25,14 +25,14 @@ type crew struct {
 	mu       sync.Mutex
 	running  map[*process]bool
 	stopping bool
-	handled  int // runs of handlers that were told of
-	every    int // of them there is a kill
+	handled  int // handler calls reported so far
+	every    int // handler calls between kills
 	kills    int
-	most     int    // kills
-	said     string // by those that were killed last
+	most     int    // maximum number of kills
+	said     string // stderr of the processes that were killed while stopping
 }
 
-// process is one of them. It ends when its standard input does.
+// process is a consumer process. It exits when its standard input is closed.
 type process struct {
 	cmd    *exec.Cmd
 	stdin  io.Closer
@@ -60,7 +60,7 @@ func startCrew(t *testing.T, r run, processes, every, most int, afterKill func()
 	return c
 }
 
-// work runs one process to its end, and reports whether another one is to follow.
+// work runs a process until it exits, and reports whether to start a replacement.
 func (c *crew) work() (again bool, err error) {
 	p := &process{cmd: exec.Command(os.Args[0])}
 	given, err := json.Marshal(c.run)
@@ -111,7 +111,7 @@ func (c *crew) work() (again bool, err error) {
 	return false, nil
 }
 
-// sign takes a sign of life: a handler has written, and not committed yet.
+// sign records that a handler in p has written but not yet committed, and kills p if a kill is due.
 func (c *crew) sign(p *process) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,7 +127,7 @@ func (p *process) kill() {
 	_ = p.cmd.Process.Kill()
 }
 
-// stop lets the processes finish what they have begun. Each has to end without an error.
+// stop shuts the processes down gracefully and checks that each exits without an error.
 func (c *crew) stop(t *testing.T) {
 	t.Helper()
 	c.end(func(p *process) { _ = p.stdin.Close() })

@@ -1,4 +1,4 @@
-// Package brokers proves that the library keeps its promises on brokers for which it has no package of its own.
+// Package brokers tests the library's guarantees end to end on a range of Watermill transports.
 package brokers
 
 import _ "github.com/watermill-inbox/watermill-inbox/router"

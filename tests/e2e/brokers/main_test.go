@@ -9,17 +9,18 @@ import (
 	"go.uber.org/goleak"
 )
 
-// runVariable makes a process of this test's binary one that handles the orders of a run, which it describes.
+// runVariable names the environment variable that turns this test binary into a consumer process. Its
+// value is a run, encoded as JSON.
 const runVariable = "WATERMILL_INBOX_TEST_RUN"
 
 func TestMain(m *testing.M) {
 	given := os.Getenv(runVariable)
 	if given == "" {
 		goleak.VerifyTestMain(m,
-			goleak.IgnoreAnyFunction("github.com/rcrowley/go-metrics.(*meterArbiter).tick"), // Sarama's, for ever
+			goleak.IgnoreAnyFunction("github.com/rcrowley/go-metrics.(*meterArbiter).tick"), // started by sarama, never exits
 			// After a broker outage, sarama's circuit breakers sleep for 10 s even if the producer is closed.
 			goleak.IgnoreAnyFunction("github.com/eapache/go-resiliency/breaker.(*Breaker).timer"),
-			// It sleeps once more before it sees that it is to end.
+			// The Redis subscriber sleeps once more before it notices that it is closed.
 			goleak.IgnoreAnyFunction("github.com/ThreeDotsLabs/watermill-redisstream/pkg/redisstream.(*Subscriber).read"),
 			// The Pub/Sub client notices the end of a stream only at its next tick.
 			goleak.IgnoreAnyFunction("cloud.google.com/go/pubsub/v2.(*messageIterator).streamKeepAliveHandler"),

@@ -21,11 +21,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// run is one test with a broker: what its processes need to know.
+// run holds the settings that a broker test passes to its consumer processes.
 type run struct {
 	Transport, Address string
-	DSN                string // of the Postgres with the library's tables and the effects
-	Name               string // goes into the names of the topics, since others use the broker too
+	DSN                string // Postgres database with the library's tables and the effects
+	Name               string // makes topic names unique on a shared broker
 }
 
 func (r run) placed() string  { return "orders_placed_" + r.Name + transports[r.Transport].suffix }
@@ -52,9 +52,9 @@ func TestA4_C5_TransportsSurviveKills(t *testing.T) {
 	onTransports(t, exactlyOnce)
 }
 
-// exactlyOnce places orders through the outbox, every fifth of them published a second time under the same id. Processes that
-// handle them are killed with SIGKILL again and again, and a tenth of the handlers' runs fail after they have written. In the
-// end each order has one effect of each consumer with an inbox; the one without shows what the others were spared.
+// exactlyOnce places orders through the outbox and publishes every fifth order again with the same ID. Consumer
+// processes are killed repeatedly with SIGKILL, and one handler call in ten fails after writing. Each consumer with an
+// inbox must end with one effect per order. The consumer without an inbox is the control: it must have duplicates.
 func exactlyOnce(t *testing.T, name string) {
 	orders, kills := 50, 2
 	if os.Getenv("WATERMILL_INBOX_FULL") != "" {
@@ -83,7 +83,7 @@ func exactlyOnce(t *testing.T, name string) {
 				return fmt.Sprintf("%s: lost=%d, it has handled %d orders", c.group, orders-n, n)
 			}
 		}
-		// In this order: what is forwarded is then with the broker, and what that has delivered is with the inbox.
+		// Check in the direction that messages move (outbox, broker, inbox), so that none is missed.
 		if n := unforwarded(t, db); n > 0 {
 			return fmt.Sprintf("the outbox has %d messages", n)
 		}
@@ -99,12 +99,12 @@ func exactlyOnce(t *testing.T, name string) {
 		}
 		return ""
 	}
-	// A handler's run is one sign of life. There are at least three for an order.
+	// Spread the kills over the run. Each order causes at least three handler calls.
 	killed := startCrew(t, r, processes, 3*orders/(kills+1), kills, afterKill)
 	again := place(t, r, db, orders)
 	await(t, killed, missing)
 	killed.stop(t)
-	for missing() != "" { // a broker may have got back what was in hand
+	for missing() != "" { // shutdown may have returned in-flight messages to the broker
 		crew := startCrew(t, r, processes, 0, 0, afterKill)
 		await(t, crew, missing)
 		crew.stop(t)
@@ -126,8 +126,8 @@ func exactlyOnce(t *testing.T, name string) {
 	assert.GreaterOrEqual(t, spared, again, "without the inbox nothing was handled twice: this test shows nothing")
 }
 
-// place stages the orders' events with the orders, and publishes every fifth event once more by itself, as a sender does that has not
-// heard of its success.
+// place inserts each order and enqueues its event in one transaction. It also publishes every fifth event directly,
+// like a sender that retries after a lost confirmation.
 func place(t *testing.T, r run, db *sqlx.DB, orders int) (again int) {
 	publisher, err := transports[r.Transport].publisher(r.Address, watermill.NopLogger{})
 	require.NoError(t, err)
@@ -160,7 +160,7 @@ func place(t *testing.T, r run, db *sqlx.DB, orders int) (again int) {
 	return again
 }
 
-// payload is JSON, which watermill-sql asks for.
+// payload returns id as JSON, which watermill-sql requires.
 func payload(id string) []byte { return fmt.Appendf(nil, "%q", id) }
 
 func effects(t *testing.T, db *sqlx.DB, consumer string) (orders []string) {
@@ -181,7 +181,7 @@ func unforwarded(t *testing.T, db *sqlx.DB) int64 {
 	return stats.Pending + stats.Leased
 }
 
-// await waits until nothing is missing, for as long as that changes. What is missing then is lost.
+// await waits until missing returns "". It fails the test if the result stays the same for longer than patience.
 func await(t *testing.T, c *crew, missing func() string) {
 	t.Helper()
 	look := time.NewTicker(100 * time.Millisecond)

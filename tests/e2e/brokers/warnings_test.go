@@ -18,8 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
-// What docs/limits.md warns of is so in the releases that go.mod names. Where one of these tests fails with a newer release, the
-// warning can go.
+// These tests confirm the warnings of docs/limits.md for the dependency versions in go.mod. If a test fails after an
+// upgrade, its warning can be removed.
 
 func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {
 	t.Parallel()
@@ -43,7 +43,7 @@ func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {
 		return leftInNATS(t, subscription{address: address, topic: "orders_placed", group: billing}) == 0
 	}, patience, 10*time.Millisecond)
 
-	second, _ := subscribe() // another process, which goes on
+	second, _ := subscribe() // simulates another process that keeps running
 	require.NoError(t, first.Close())
 	js := jetStream(t, address)
 	require.Eventually(t, func() bool {

@@ -24,7 +24,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
-// chromium finds the browser, and lets Debian install it where there is none.
+// chromium returns the browser's path. It installs the Debian package if no browser is found.
 var chromium = sync.OnceValues(func() (path string, err error) {
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
 		if path, err = exec.LookPath(name); err == nil {
@@ -37,11 +37,11 @@ var chromium = sync.OnceValues(func() (path string, err error) {
 	return exec.LookPath("chromium")
 })
 
-// person is somebody in front of a browser's tab.
+// person simulates the user of a browser tab.
 type person struct {
 	t       *testing.T
 	ctx     context.Context
-	url     string // of the first page
+	url     string // base URL of the console
 	dialogs *atomic.Int32
 }
 
@@ -55,9 +55,9 @@ var browser = sync.OnceValues(func() (context.Context, error) {
 		return nil, fmt.Errorf("install chromium: apt-get install chromium: %w", err)
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(patience),
-		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true)) // it is to talk to the test only
+		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true)) // avoid traffic to other hosts
 	if os.Geteuid() == 0 {
-		options = append(options, chromedp.NoSandbox) // with which it does not start as root
+		options = append(options, chromedp.NoSandbox) // the sandbox does not work as root
 	}
 	allocator, closeAll := chromedp.NewExecAllocator(context.Background(), options...)
 	ctx, closeTab := chromedp.NewContext(allocator)
@@ -84,7 +84,7 @@ func start(t *testing.T, url string) *person {
 // another opens one more tab in the same browser.
 func (p *person) another() *person { return tab(p.t, p.ctx, p.url) }
 
-// tab opens a tab. A dialog that opens by itself is the work of somebody's message.
+// tab opens a tab and counts its JavaScript dialogs. A dialog means that a message injected a script.
 func tab(t *testing.T, from context.Context, url string) *person {
 	ctx, closeTab := chromedp.NewContext(from)
 	t.Cleanup(closeTab)
@@ -105,7 +105,7 @@ func (p *person) do(steps ...chromedp.Action[chromedp.Void]) {
 	require.Zero(p.t, p.dialogs.Load(), "a message has run as a script")
 }
 
-// see gives what an action finds.
+// see runs an action and returns its result.
 func see[T any](p *person, action chromedp.Action[T]) T {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.ctx, patience)
@@ -121,16 +121,17 @@ func ask[T any](p *person, expression string) T {
 	return see(p, chromedp.Evaluate[T](expression))
 }
 
-// scripted is there when the page is whole and its script has begun.
+// scripted is a selector that matches once the page has loaded and its script has started.
 const scripted = "footer .script:not([hidden])"
 
-// open goes to a page by its address.
+// open navigates to path and waits for the page to load.
 func (p *person) open(path string) {
 	p.t.Helper()
 	p.do(chromedp.Navigate(p.url+path), ready(scripted))
 }
 
-// openUntil opens a page until it has one of these texts: on a busy machine it may say at first that the database did not answer in time.
+// openUntil reloads a page until it contains one of parts. On a busy machine, the first loads can
+// show a database timeout.
 func (p *person) openUntil(path string, parts ...string) (text string) {
 	p.t.Helper()
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
@@ -144,7 +145,7 @@ func (p *person) openUntil(path string, parts ...string) (text string) {
 	return text
 }
 
-// answer presses the button of a question, and goes on for as long as the page wants to be told.
+// answer submits a confirmation form and clicks Continue until the action finishes.
 func (p *person) answer() {
 	p.t.Helper()
 	p.clickAt(`//form[contains(@class, "ask")]/button`)
@@ -164,24 +165,24 @@ func (p *person) clickAt(xpath string) {
 	p.leave(chromedp.Click(xpath))
 }
 
-// leave does something that leads to another page, and waits for that.
+// leave runs steps that navigate to another page, and waits for that page to load.
 func (p *person) leave(steps ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
 	ask[string](p, `document.body.dataset.left = "yes"`)
 	p.do(append(steps, ready("body:not([data-left]) "+scripted))...)
 }
 
-// text is what the page says.
+// text returns the text of the page's main element.
 func (p *person) text() string {
 	p.t.Helper()
 	return see(p, chromedp.Text(chromedp.CSS("main")))
 }
 
-// press presses keys as a keyboard does: what the page keeps a key from doing is not done.
+// press sends key events like a real keyboard, so preventDefault on keydown suppresses the character.
 func press(keys string) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		for _, key := range keys {
-			events := kb.Encode(key) // down, the character if it has one, up
+			events := kb.Encode(key) // key down, an optional character event, key up
 			down, up := events[0], events[len(events)-1]
 			if len(events) > 2 {
 				down.Text = events[1].Text

@@ -26,10 +26,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// patience is how long a busy machine may take for one page.
+// patience is the timeout for one page, generous enough for a busy machine.
 const patience = 2 * time.Minute
 
-// script is a message whose every field would do harm if a page took it for more than text.
+// script is an XSS payload for message fields. It opens a dialog if a page fails to escape it.
 const script = `"'><script>alert(1)</script><img src=x onerror=alert(2)>`
 
 // site is a page over 500 dead messages of three errors, one of which is a script.
@@ -90,7 +90,7 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// E2, E3: what an operator does at night, click by click.
+// E2, E3: an on-call operator inspects, replays and discards dead messages.
 func TestE2_E3_OperatorAtNight(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
@@ -99,14 +99,14 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 		require.Contains(t, text, part)
 	}
 
-	// One message: open its group, then itself, and replay it.
+	// Open a failure group and replay one of its messages.
 	p.click("payment service")
 	p.leave(chromedp.Click(chromedp.CSS("a.open")))
 	require.Contains(t, p.text(), "12345678901234567890", "numbers are as they were sent")
 	p.click("Replay")
 	require.Contains(t, p.text(), "1 of 1 message replayed.")
 
-	// A second tab has the list that this one changes.
+	// A second tab acts on a list that the first tab has made stale.
 	other := p.another()
 	other.open("inbox?state=dead&error=payment")
 	other.do(chromedp.Click(chromedp.CSS("tbody tr:nth-child(1) input[name=seq]")), chromedp.Click(chromedp.CSS("tbody tr:nth-child(2) input[name=seq]")))
@@ -128,14 +128,14 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	p.open("inbox?state=processed")
 	require.Contains(t, p.text(), "timeout canceled erased")
 
-	// A group.
+	// Replay a whole group.
 	p.openUntil("failures", "no customer")
 	p.clickAt(`//tr[contains(., "no customer")]//a[contains(., "Replay")]`)
 	require.Contains(t, p.text(), "messages in the inbox")
 	p.answer()
 	require.Contains(t, p.text(), "150 of 150 messages replayed.")
 
-	// What cannot be taken back is asked for twice.
+	// An irreversible action requires typing the number of messages.
 	p.openUntil("failures", "rate is missing")
 	p.clickAt(`//tr[contains(., "rate is missing")]//a[contains(., "Discard")]`)
 	p.do(chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "30"))
@@ -147,14 +147,14 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	require.NotContains(t, p.openUntil("", "No dead or retrying messages", "alert(#)"), "rate is missing")
 }
 
-// E3: who may only read sees no button, and is refused what a button would send.
+// E3: a read-only user sees no action buttons, and the server denies the user's change requests.
 func TestE3_ReadersChangeNothing(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
 	p.open("inbox")
 	s.readOnly.Store(true)
 	p.do(chromedp.Click(chromedp.CSS("input[name=seq]")))
-	p.click("Replay: selected") // of a page that was opened before
+	p.click("Replay: selected") // the page was loaded before the user became read-only
 	require.Contains(t, p.text(), "Permission denied")
 	for _, path := range []string{"", "failures", "inbox", "inbox/1"} {
 		p.open(path)
@@ -166,7 +166,7 @@ func TestE3_ReadersChangeNothing(t *testing.T) {
 	require.Len(t, rows, 1, "nothing was changed")
 }
 
-// E4: the fields of a message are text wherever they are shown: no dialog opens, and no element is theirs.
+// E4: message fields are escaped on every page, so they cannot open dialogs or inject elements.
 func TestE4_ScriptsStayText(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
@@ -178,7 +178,7 @@ func TestE4_ScriptsStayText(t *testing.T) {
 	require.Contains(t, p.text(), "</textarea>"+script)
 }
 
-// E8: the keys that the page names.
+// E8: the documented keyboard shortcuts work.
 func TestE8_Keys(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
@@ -193,7 +193,7 @@ func TestE8_Keys(t *testing.T) {
 	require.Contains(t, p.text(), "processed by consumer mailing at ")
 }
 
-// E8: everything works without the script.
+// E8: the console works without JavaScript.
 func TestE8_WithoutScript(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
@@ -203,7 +203,7 @@ func TestE8_WithoutScript(t *testing.T) {
 	require.Contains(t, p.text(), "1 of 1 message replayed.")
 }
 
-// E2: a change that was refused, or has failed, is not sent again by the refresh: messages would be replayed, or discarded, without a click.
+// E2: auto-refresh does not resubmit a denied or failed change, which would replay or discard messages without a click.
 func TestE2_RefreshSendsNoChangeAgain(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
@@ -215,7 +215,7 @@ func TestE2_RefreshSendsNoChangeAgain(t *testing.T) {
 	p.click("Replay: selected")
 	require.Contains(t, p.text(), "Permission denied")
 	s.readOnly.Store(false)
-	if ask[string](p, `document.getElementById("refresh").value`) != "0" { // it is to come: let it
+	if ask[string](p, `document.getElementById("refresh").value`) != "0" { // auto-refresh is on, so wait for it
 		ask[string](p, `document.body.dataset.left = "yes"`)
 		p.do(ready("body:not([data-left]) " + scripted))
 	}
@@ -224,13 +224,14 @@ func TestE2_RefreshSendsNoChangeAgain(t *testing.T) {
 	require.Len(t, rows, 1, "nobody has clicked: %s", p.text())
 }
 
-// E8: no key changes anything. In a browser Enter sends the form of the box that was ticked last, with its first button, which is "Replay ticked".
+// E8: no keyboard shortcut changes data. By default, Enter on a focused checkbox would submit its form with the first
+// button, which replays the selected messages.
 func TestE8_EnterReplaysNothing(t *testing.T) {
 	s := newSite(t)
 	p := start(t, s.url)
 	p.open("inbox")
 	p.do(chromedp.Click(chromedp.CSS("tbody tr:nth-child(2) input[name=seq]")))
-	p.leave(press("j"), press(kb.Enter)) // as the page says: next row, open the row
+	p.leave(press("j"), press(kb.Enter)) // the shortcuts for "next row" and "open row"
 	total := 0
 	for after := int64(0); ; {
 		rows, err := s.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Limit: 1000, After: after})

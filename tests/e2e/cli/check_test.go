@@ -16,14 +16,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// cliFinding is a finding of the tool's check.
+// cliFinding is a finding in the JSON output of the check command.
 type cliFinding struct {
 	Check, Cause, Remedy string
 	OK, Warning          bool
 }
 
-// A14: check names cause and remedy of each fault of a Postgres, with exit code 1, and shows no
-// password.
+// A14: the check command reports the cause and remedy of each Postgres problem, exits with code 1,
+// and never prints the password.
 func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 	t.Parallel()
 	tool := buildCLI(t)
@@ -86,7 +86,7 @@ func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 	}
 }
 
-// The statements that check recommends are all that a role needs.
+// The grants that the check command recommends are sufficient.
 func TestA14_CLICheckRecommendsGrantsThatSuffice(t *testing.T) {
 	t.Parallel()
 	tool := buildCLI(t)
@@ -106,7 +106,7 @@ func TestA14_CLICheckRecommendsGrantsThatSuffice(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// D3, through a pooler in transaction mode: everything works there.
+// D3: the check command passes through a pooler in transaction mode.
 func TestD8_CLICheckThroughPgBouncer(t *testing.T) {
 	t.Parallel()
 	direct, through := servicetest.PgBouncerDSN(t)
@@ -115,7 +115,7 @@ func TestD8_CLICheckThroughPgBouncer(t *testing.T) {
 	require.Zero(t, code, "%s%s", stdout, stderr)
 }
 
-// wrongPassword starts a Postgres that asks for passwords, and gives an address with a wrong one.
+// wrongPassword starts a Postgres server that requires passwords and returns a DSN with a wrong password.
 func wrongPassword(t *testing.T) (dsn string) {
 	dsn = servicetest.PrivatePostgres(t).URL
 	db := fixture.OpenPlain(t, dsn)
@@ -130,7 +130,7 @@ func wrongPassword(t *testing.T) (dsn string) {
 		require.NoError(t, err, statement)
 	}
 	dsn = fixture.WithUser(t, dsn, url.UserPassword("careful", "hunter2"))
-	require.Eventually(t, func() bool { // the reload is a signal
+	require.Eventually(t, func() bool { // the reload is asynchronous
 		probe, err := sqlx.Open("postgres", dsn)
 		require.NoError(t, err)
 		defer probe.Close()
@@ -139,7 +139,7 @@ func wrongPassword(t *testing.T) (dsn string) {
 	return dsn
 }
 
-// A14: check shows what hurts later, and leaves the exit code 0: it may be meant so.
+// A14: the check command warns about risky settings but exits with code 0, because they may be intentional.
 func TestA14_CLICheckWarns(t *testing.T) {
 	t.Parallel()
 	tool := buildCLI(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C1: the statements that docs/formats.md gives to producers in other languages make rows that
-// are due at once and can be decoded.
+// C1: the INSERT statements in docs/formats.md for producers in other languages create valid rows
+// that are due immediately.
 func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/formats.md")
 	require.NoError(t, err)

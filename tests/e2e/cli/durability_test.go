@@ -19,8 +19,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A3: a message is acknowledged when its work is committed, and some databases answer a commit before it is on the
-// disk. The start says so, and check, each with the remedy; the service runs all the same.
+// A3: a message is acked after its commit, but some database settings confirm a commit before it reaches the disk. Both
+// startup and the check command warn about them and give the remedy. The service still runs.
 func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 	t.Parallel()
 	tool := buildCLI(t)
@@ -43,7 +43,7 @@ func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 	const wal = "&_pragma=journal_mode(WAL)"
 	for name, c := range map[string]struct {
 		open          func(*testing.T) (string, string, dialect.Dialect)
-		cause, remedy string // "": none
+		cause, remedy string // empty if no warning is expected
 	}{
 		"Postgres": {postgres(""), "", ""},
 		"Postgres by the connection string": {postgres("", "options", "-csynchronous_commit=off"),

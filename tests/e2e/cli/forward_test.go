@@ -26,8 +26,8 @@ const sqlProducer = `INSERT INTO outbox_messages (topic, message_id, payload, me
 SELECT $1, 'message-' || n, convert_to('{"n":' || n || '}', 'UTF8'), '{"type":"counted"}', now()
 FROM generate_series($2::int, $3::int) AS n`
 
-// C5: what a producer inserts that only knows SQL reaches RabbitMQ, although the forwarder is killed
-// and started again in between; SIGTERM ends it gracefully.
+// C5: messages inserted with plain SQL reach RabbitMQ although the forwarder is killed and restarted.
+// SIGTERM stops it gracefully.
 func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 	t.Parallel()
 	db, dsn := fixture.OpenPostgresDSN(t)
@@ -76,17 +76,17 @@ func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 	}
 }
 
-// D5: without its tables the forwarder ends at once, and says what to run.
+// D5: if the tables are missing, the forwarder exits immediately and tells the user to run the migrations.
 func TestD5_CLIForwardNeedsItsTables(t *testing.T) {
 	code, _, stderr := buildCLI(t).on(servicetest.PostgresDSN(t)).run(t, "forward", "--amqp-url", servicetest.AMQPURL(t))
 	require.Equal(t, 1, code)
 	require.Contains(t, stderr, "run the migrations")
 }
 
-// forwardProcess is a running forward.
+// forwardProcess is a running forward command.
 type forwardProcess struct {
 	cmd     *exec.Cmd
-	address string // of its endpoints
+	address string // address of the HTTP endpoints
 	drained chan struct{}
 }
 
@@ -110,7 +110,7 @@ func startForward(t *testing.T, tool cli, args ...string) *forwardProcess {
 	return f
 }
 
-// end waits for the process.
+// end waits for the process to exit.
 func (f *forwardProcess) end() {
 	<-f.drained
 	_ = f.cmd.Wait()
@@ -125,7 +125,7 @@ func forwarded(t *testing.T, db *sqlx.DB) (n int) {
 func requireServes(t *testing.T, address string) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	serves := func(path, text string) {
-		// No answer waits long for a slow database: the next one is better.
+		// Retry, because the endpoints time out quickly on a slow database.
 		require.Eventually(t, func() bool {
 			answer, err := client.Get("http://" + address + path)
 			if err != nil {

@@ -55,7 +55,7 @@ func buildCLI(t *testing.T) cli {
 	return cli{path: path}
 }
 
-// on gives the tool a database, by the environment.
+// on returns a copy of c with the DSN and any further variables in its environment.
 func (c cli) on(dsn string, more ...string) cli {
 	c.env = append([]string{"WATERMILL_INBOX_DSN=" + dsn}, more...)
 	return c
@@ -67,7 +67,7 @@ func (c cli) command(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run runs the tool to its end. It never gets a terminal.
+// run runs the CLI without a terminal and waits for it to exit.
 func (c cli) run(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, failures bytes.Buffer
@@ -81,7 +81,7 @@ func (c cli) run(t *testing.T, args ...string) (code int, stdout, stderr string)
 	return cmd.ProcessState.ExitCode(), out.String(), failures.String()
 }
 
-// json runs a command that must succeed, and reads what it writes.
+// json runs a command that must succeed and decodes its JSON output.
 func (c cli) json(t *testing.T, into any, args ...string) {
 	t.Helper()
 	code, stdout, stderr := c.run(t, append(args, "--json")...)

@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// D3: one migration is taken back with every message in its place, status and check name the index that is missing then,
-// and the tables never go by --to.
+// D3: "migrate down --to" preserves all messages and cannot roll back the first migration. The status and check
+// commands then report the missing index.
 func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	t.Parallel()
 	db, dsn := fixture.OpenPostgresDSN(t)
@@ -78,7 +78,7 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	require.Contains(t, stderr, "Nothing to roll back")
 }
 
-// D3: tables that another tool has made are left to it, and what it has to run is printed.
+// D3: the CLI does not migrate tables that another tool created, but prints the SQL for that tool to run.
 func TestD3_CLIOnTablesOfAnotherTool(t *testing.T) {
 	t.Parallel()
 	for name, dsn := range map[string]string{"postgres": servicetest.PostgresDSN(t), "sqlite": "file:" + filepath.Join(t.TempDir(), "test.db")} {

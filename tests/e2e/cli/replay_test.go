@@ -22,8 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// B7: a message that died is listed, replayed by the command line while the service runs, and handled
-// once, on Postgres and SQLite.
+// B7: the CLI lists and replays a dead message while the service runs, and the message is handled once.
 func TestB7_CLIReplaysADeadLetter(t *testing.T) {
 	t.Parallel()
 	tool := buildCLI(t)

@@ -22,12 +22,12 @@ type arrangement struct {
 	once func(work *uow.UnitOfWork, cfg middleware.UnitOfWorkConfig, handler message.NoPublishHandlerFunc) message.HandlerFunc
 }
 
-// The promises hold for a message handled by itself, for one handled in a batch, and for one that shares its transaction.
+// The guarantees must hold for messages that are handled individually, in batches, or in shared transactions.
 var arrangements = []arrangement{{"singly", fixture.InboxHandler}, {"in batches", onceInBatches}, {"sharing transactions", onceSharing}}
 
 var racer = middleware.InboxConfig{Consumer: func(*message.Message) string { return "racer" }}
 
-// onceInBatches is as once, with batch handlers in three processes that compete for the messages.
+// onceInBatches is like fixture.InboxHandler, but simulates three competing processes with batch handlers.
 func onceInBatches(work *uow.UnitOfWork, cfg middleware.UnitOfWorkConfig, handler message.NoPublishHandlerFunc) message.HandlerFunc {
 	return compete(func() message.HandlerFunc {
 		return middleware.Batch(work, inboxstore.New(work), middleware.BatchConfig{MaxMessages: 5, UnitOfWork: cfg, Inbox: racer},
@@ -42,7 +42,7 @@ func onceInBatches(work *uow.UnitOfWork, cfg middleware.UnitOfWorkConfig, handle
 	})
 }
 
-// onceSharing is as once, with handlers whose messages share transactions in three such processes.
+// onceSharing is like fixture.InboxHandler, but simulates three competing processes with shared transactions.
 func onceSharing(work *uow.UnitOfWork, cfg middleware.UnitOfWorkConfig, handler message.NoPublishHandlerFunc) message.HandlerFunc {
 	return compete(func() message.HandlerFunc {
 		share := middleware.Shared(work, inboxstore.New(work), middleware.SharedConfig{MaxMessages: 5, UnitOfWork: cfg, Inbox: racer})
@@ -58,8 +58,8 @@ func compete(process func() message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// A5: after one failed statement Postgres refuses those of all messages behind it, and a function that
-// notes every error names them all. Only the first has failed.
+// A5: after a statement fails, Postgres rejects the rest of the transaction, so a batch handler may report errors for
+// all later messages too. Only the first counts as failed.
 func TestA5_RefusedStatementsAccuseNobody(t *testing.T) {
 	for _, a := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative} {
 		t.Run(a.Name, func(t *testing.T) {

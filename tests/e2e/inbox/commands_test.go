@@ -22,11 +22,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// Transfer is the command of the tests.
+// Transfer is a test command.
 type Transfer struct{ ID string }
 
-// A3, A12: a command that has failed is handled when its sender gets the error as a reply, or when Watermill swallows it. What its
-// handler wrote and sent is rolled back all the same. A command whose error is nobody's comes again.
+// A3, A12: a failed command counts as handled if its error is sent as a reply or swallowed by Watermill. The handler's
+// writes and outgoing messages are still rolled back. Any other failed command is retried.
 func TestA3_A12_CommandThatFails(t *testing.T) {
 	t.Parallel()
 	for _, d := range fixture.Databases {
@@ -49,7 +49,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 						switch how {
 						case "reply, leased":
 							cfg.Mode = router.Leased
-						case "reply, outbox off": // it says where what a handler returns goes, and nothing of what it sends
+						case "reply, outbox off": // EnableOutbox affects returned messages, not explicitly published ones
 							cfg.EnableOutbox = router.Off
 						}
 						return router.Configure(broker, cfg), nil
@@ -66,7 +66,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 				calls := 0
 				transfer := func(ctx context.Context, cmd *Transfer) (struct{}, error) {
 					calls++
-					if how != "reply, leased" { // that has no transaction
+					if how != "reply, leased" { // a leased handler has no transaction
 						if err := record(ctx, "bank", cmd.ID); err != nil {
 							return struct{}{}, err
 						}

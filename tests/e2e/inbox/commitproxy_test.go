@@ -20,25 +20,24 @@ type moment int
 const (
 	never  moment = iota
 	before        // the server has not seen COMMIT
-	during        // the server has committed, the client has no answer
-	after         // the client has its answer, the connection dies then
+	during        // the server has committed, but the client has no response
+	after         // the client has received the response
 )
 
-// commitProxy stands between a driver and Postgres and kills connections around COMMIT. It speaks
-// just enough of the protocol to find COMMIT and its answer:
-// https://www.postgresql.org/docs/15/protocol-message-formats.html
+// commitProxy is a Postgres proxy that kills connections around COMMIT. It parses just enough of the protocol to find
+// COMMIT and its response: https://www.postgresql.org/docs/15/protocol-message-formats.html
 type commitProxy struct {
 	listener net.Listener
 	server   string
 	admin    *sql.DB
-	next     atomic.Int32 // moment for the next COMMIT that passes
+	next     atomic.Int32 // moment at which to kill the next COMMIT
 	killed   [after + 1]atomic.Int32
 	wait     sync.WaitGroup
 	mu       sync.Mutex
 	open     map[net.Conn]bool
 }
 
-// newCommitProxy returns the proxy and the DSN that leads through it.
+// newCommitProxy starts a proxy and returns it with a DSN that connects through it.
 func newCommitProxy(t *testing.T, dsn string, admin *sql.DB) (*commitProxy, string) {
 	u, err := url.Parse(dsn)
 	require.NoError(t, err)
@@ -87,12 +86,12 @@ func (p *commitProxy) close() {
 	p.wait.Wait()
 }
 
-// proxyLink is one connection. Its two directions are a goroutine each.
+// proxyLink is a proxied connection, with one goroutine per direction.
 type proxyLink struct {
 	proxy          *commitProxy
 	client, server net.Conn
 	pid            atomic.Int32
-	kill           atomic.Int32 // moment at which the answer to the COMMIT under way is treated
+	kill           atomic.Int32 // moment at which to kill the current COMMIT
 }
 
 func (l *proxyLink) cut() {
@@ -100,7 +99,7 @@ func (l *proxyLink) cut() {
 	l.server.Close()
 }
 
-// terminate ends the server's side by pg_terminate_backend, as an operator would.
+// terminate ends the server session with pg_terminate_backend, as an operator would.
 func (l *proxyLink) terminate(m moment) {
 	_, _ = l.proxy.admin.Exec(`SELECT pg_terminate_backend($1)`, l.pid.Load())
 	l.proxy.killed[m].Add(1)
@@ -146,7 +145,7 @@ func (l *proxyLink) toClient() {
 		if _, err := l.client.Write(frame); err != nil {
 			return
 		}
-		// 'Z' ends the answer: only with it the client's COMMIT returns.
+		// The client's COMMIT returns only after 'Z' (ReadyForQuery).
 		if frame[0] == 'Z' && moment(l.kill.Load()) == after {
 			l.terminate(after)
 			return
@@ -154,8 +153,8 @@ func (l *proxyLink) toClient() {
 	}
 }
 
-// readFrame reads one message: a type byte, unless it is the client's first, and a length that
-// counts itself.
+// readFrame reads one protocol message: a type byte, a length that includes itself, and the body. The client's first
+// message has no type byte.
 func readFrame(from io.Reader, typed bool) ([]byte, error) {
 	head := make([]byte, 4, 64)
 	if typed {

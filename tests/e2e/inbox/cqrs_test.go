@@ -27,8 +27,8 @@ type (
 	OrderCharged struct{ ID string }
 )
 
-// A12: Watermill's EventBus and EventProcessor, on the embedded router and unchanged, get the
-// unit of work, the inbox, the outbox, the closing and the checks at the start.
+// A12: Watermill's EventBus and EventProcessor work unchanged on the embedded router. They get the unit of work, inbox,
+// outbox, graceful shutdown and startup checks.
 func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 	t.Parallel()
 	for _, d := range fixture.Databases {
@@ -65,7 +65,7 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 						return err
 					}
 					if failures.Add(1) == 1 {
-						return fixture.ErrPlanned // the charge and the event must go, and come back once
+						return fixture.ErrPlanned // rolls back the charge and the event; the retry writes each once
 					}
 					return nil
 				}),
@@ -89,7 +89,7 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			}
 			require.Eventually(t, func() bool { return fixture.Effects(t, db, "shipping") == 20 }, fixture.Timeout, 10*time.Millisecond)
 
-			// Closing: the handler that has begun may finish and commit.
+			// A running handler can finish and commit during shutdown.
 			place("last")
 			<-begun
 			closed := make(chan error, 1)
@@ -116,7 +116,7 @@ func eventBus(t *testing.T, publisher message.Publisher) *cqrs.EventBus {
 	return bus
 }
 
-// A14: the checks at the start hold for handlers of a cqrs processor too.
+// A14: startup fails if the tables are missing or too old, but accepts a newer schema.
 func TestA14_MissingTablesFailTheStart(t *testing.T) {
 	for _, d := range fixture.Databases {
 		t.Run(d.Name, func(t *testing.T) {
@@ -137,7 +137,7 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 			ended := make(chan error, 1)
 			go func() { ended <- r.Run(t.Context()) }()
 			select {
-			case <-r.Running(): // the release before, in a rolling deployment
+			case <-r.Running(): // as the previous release must during a rolling deployment
 			case err := <-ended:
 				require.FailNow(t, "refused on newer tables", "%v", err)
 			}

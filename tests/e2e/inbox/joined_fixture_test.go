@@ -23,13 +23,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqluow"
 )
 
-// joinedSite is a queue of watermill-sql in the database of the effects.
+// joinedSite is a watermill-sql queue in the same database as the effects table.
 type joinedSite struct {
 	db  *sqlx.DB
 	log *testlog.Logger
 	// deadline is the subscriber's AckDeadline.
 	deadline time.Duration
-	runs     atomic.Int32 // of the handler for the first message
+	runs     atomic.Int32 // handler calls for message 1
 }
 
 func newJoinedSite(t *testing.T, deadline time.Duration) *joinedSite {
@@ -59,7 +59,7 @@ func (s *joinedSite) publish(t *testing.T, n int) {
 	require.NoError(t, publisher.Publish("orders", messages...))
 }
 
-// awaitOffset waits until the subscriber has committed that it took n messages.
+// awaitOffset waits until the subscriber has committed offset n.
 func (s *joinedSite) awaitOffset(t *testing.T, n int) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -69,7 +69,7 @@ func (s *joinedSite) awaitOffset(t *testing.T, n int) {
 	}, 4*fixture.Timeout, 25*time.Millisecond, "%s", s.log)
 }
 
-// run runs a router with a handler that joins until the test ends.
+// run runs a router until the test ends. It passes add a subscriber whose transaction handlers join.
 func (s *joinedSite) run(t *testing.T, cfg router.Config, add func(r *router.Router, joining message.Subscriber)) {
 	work := uow.New(uow.SQLX(s.db), dialect.Postgres)
 	if cfg.UnitOfWork == nil {
@@ -83,7 +83,7 @@ func (s *joinedSite) run(t *testing.T, cfg router.Config, add func(r *router.Rou
 	running(t, r)
 }
 
-// handler has its effect and then, in the first run for the first message, the trouble.
+// handler returns a handler that records its effect. On the first attempt at message 1, it then calls trouble.
 func (s *joinedSite) handler(trouble func(ctx context.Context, tx *sql.Tx) error) message.NoPublishHandlerFunc {
 	return s.handlerOn(func(msg *message.Message) (*sql.Tx, error) { return uow.Tx[*sql.Tx](msg.Context()) }, trouble)
 }
@@ -119,7 +119,8 @@ func running(t *testing.T, r interface {
 	})
 }
 
-// runPlain runs a handler on Watermill's own router, in the subscriber's transaction as it is.
+// runPlain runs a handler on a plain Watermill router. The handler uses the subscriber's transaction
+// without a unit of work.
 func (s *joinedSite) runPlain(t *testing.T, trouble func(context.Context, *sql.Tx) error) {
 	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	require.NoError(t, err)

@@ -20,8 +20,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/wmsqluow"
 )
 
-// A7, A16: the snapshot of a joined transaction cannot be renewed, so a serialization failure gives
-// the whole transaction up, and the handler runs again in another one.
+// A7, A16: a joined transaction cannot take a new snapshot. A serialization failure therefore aborts the whole
+// transaction, and the handler is retried in a new one.
 func TestA7_A16_SerializationFailureInAJoinedTransaction(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.db.MustExec(`CREATE TABLE stock (n int); INSERT INTO stock VALUES (0)`)
@@ -40,8 +40,8 @@ func TestA7_A16_SerializationFailureInAJoinedTransaction(t *testing.T) {
 	require.True(t, s.log.Has("info", "joined transaction", "could not serialize", fixture.ID(1)), "%s", s.log)
 }
 
-// A16, C9: a message that a joined handler returns is committed with its effect by the owner, who
-// tells nobody: the forwarder finds it by polling.
+// A16, C9: the transaction's owner commits a joined handler's output together with its effect. The owner does not
+// notify the forwarder, which finds the message by polling.
 func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 3)
@@ -63,8 +63,7 @@ func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 	require.ElementsMatch(t, []string{"done-" + fixture.ID(0), "done-" + fixture.ID(1), "done-" + fixture.ID(2)}, out.IDs())
 }
 
-// A16: a delivery joins by its subscriber's Joiner alone. Without one the handler has a transaction
-// of its own although the delivery's context carries another.
+// A16: without a Joiner, the handler runs in a separate transaction, even if the delivery's context carries one.
 func TestA16_WithoutJoinerNothingIsJoined(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 1)
@@ -84,7 +83,7 @@ func TestA16_WithoutJoinerNothingIsJoined(t *testing.T) {
 	require.ErrorIs(t, own.Rollback(), sql.ErrTxDone)
 }
 
-// Tx names the type carried when a joined transaction cannot give the one asked for.
+// If a joined transaction does not have the requested type, the error from Tx names its actual type.
 func TestA16_TxNamesTheTypeCarried(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	tx, err := db.Begin()
@@ -99,7 +98,8 @@ func TestA16_TxNamesTheTypeCarried(t *testing.T) {
 	}))
 }
 
-// A20, A16: what joined handlers have done when the router closes is committed by watermill-sql, with the offset.
+// A20, A16: when the router closes, watermill-sql commits the finished work of joined handlers
+// together with the offset.
 func TestA20_A16_JoinedHandlersCommitAtTheClose(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*router.Router, context.CancelFunc){
@@ -108,7 +108,7 @@ func TestA20_A16_JoinedHandlersCommitAtTheClose(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newJoinedSite(t, time.Minute)
-			s.publish(t, 3) // read together
+			s.publish(t, 3) // the subscriber reads them in one batch
 			work := uow.New(uow.SQLX(s.db), dialect.Postgres)
 			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, s.log)
 			require.NoError(t, err)

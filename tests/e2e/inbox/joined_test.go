@@ -15,12 +15,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// joinedTrouble is what a handler does in its first run, after its effect.
+// joinedTrouble is a way for a handler's first attempt to fail after writing its effect.
 type joinedTrouble struct {
 	name     string
 	deadline time.Duration
 	do       func(ctx context.Context, tx *sql.Tx) error
-	// fresh says that nothing is left of the transaction, so that the next run needs another one.
+	// fresh is true if the failure destroys the transaction, so that the retry needs a new one.
 	fresh bool
 }
 
@@ -54,11 +54,11 @@ var joinedTroubles = []joinedTrouble{
 	}, true},
 	{"goes on writing past its deadline", 2 * time.Second, func(_ context.Context, tx *sql.Tx) error {
 		for {
-			// Whoever ends the transaction ends this; an effect may be written again before that.
+			// Keep writing until the transaction is ended from outside.
 			if _, err := tx.Exec(`UPDATE effects SET consumer = consumer`); err != nil {
 				return nil
 			}
-			time.Sleep(time.Millisecond) // the pace of a handler that ignores its context
+			time.Sleep(time.Millisecond) // simulates a handler that ignores its context
 		}
 	}, true},
 	{"rolls the transaction back", time.Minute, func(_ context.Context, tx *sql.Tx) error { return tx.Rollback() }, true},
@@ -72,15 +72,14 @@ var joinedTroubles = []joinedTrouble{
 	}, true},
 }
 
-// A16: in watermill-sql's own transaction a handler that fails in any way has exactly one effect, and
-// so have the messages that were read together with its message. It is not run again in a
-// transaction that is dead.
+// A16: however a handler fails in watermill-sql's transaction, its message and the rest of the batch each have exactly
+// one effect. The handler is never retried in an aborted transaction.
 func TestA16_JoinedHandlerHasOneEffect(t *testing.T) {
 	t.Parallel()
 	for _, trouble := range joinedTroubles {
 		t.Run(trouble.name, func(t *testing.T) {
 			fresh, log := joinedWith(t, trouble)
-			// A machine that stands still for half a second can miss the short deadline, but not each time.
+			// Retry, because a half-second stall on a busy machine can miss the short deadline.
 			for tries := 1; fresh && !trouble.fresh && trouble.deadline < time.Minute && tries < 5; tries++ {
 				fresh, log = joinedWith(t, trouble)
 			}
@@ -89,7 +88,8 @@ func TestA16_JoinedHandlerHasOneEffect(t *testing.T) {
 	}
 }
 
-// joinedWith checks the effects, and reports whether a transaction was given up for a fresh one.
+// joinedWith runs a handler with the given failure and checks the effects. It reports whether the
+// retry needed a new transaction.
 func joinedWith(t *testing.T, trouble joinedTrouble) (fresh bool, log *testlog.Logger) {
 	s := newJoinedSite(t, trouble.deadline)
 	s.publish(t, 3)
@@ -105,8 +105,8 @@ func joinedWith(t *testing.T, trouble joinedTrouble) (fresh bool, log *testlog.L
 	return s.log.Has("info", "joined transaction", "in a new transaction") || s.log.Has("error", "event=handler_ignores_cancellation"), s.log
 }
 
-// A16, the control: the same handlers, which write in watermill-sql's transaction without a joined
-// unit of work, leave what failed runs have written.
+// A16 (control): without a joined unit of work, the writes of failed attempts are committed with
+// watermill-sql's transaction.
 func TestA16_WithoutJoiningFailedRunsLeaveTheirWrites(t *testing.T) {
 	for _, trouble := range joinedTroubles {
 		if trouble.name != "fails" && trouble.name != "waits until its context ends" {
@@ -122,15 +122,15 @@ func TestA16_WithoutJoiningFailedRunsLeaveTheirWrites(t *testing.T) {
 	}
 }
 
-// A16, the control for a broken transaction: watermill-sql delivers into it again and again, and
-// nothing comes of it until the deadline.
+// A16 (control): without a joined unit of work, watermill-sql keeps redelivering into an aborted
+// transaction until the ack deadline.
 func TestA16_WithoutJoiningADeadTransactionIsDeliveredInto(t *testing.T) {
 	s := newJoinedSite(t, time.Second)
 	s.publish(t, 3)
 	refused := 0
 	s.runPlain(t, func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `INSERT INTO no_such_table VALUES (1)`)
-		for range 10 { // also when the deadline comes meanwhile
+		for range 10 { // these fail even if the deadline passes meanwhile
 			if _, again := tx.Exec(fixture.InsertOneEffect, "joined", fixture.ID(1)); again != nil {
 				refused++
 			}
@@ -141,9 +141,8 @@ func TestA16_WithoutJoiningADeadTransactionIsDeliveredInto(t *testing.T) {
 	require.Equal(t, 10, refused, "each further statement failed")
 }
 
-// A9, A16: a handler that commits the joined transaction itself has handled the message, together
-// with its inbox row: its redelivery is skipped. When it fails afterwards nothing can make up for it any
-// more, and the log says so.
+// A9, A16: a handler that commits the joined transaction also commits the inbox row, so the redelivery is skipped. If
+// the handler then fails, it cannot be retried, and an error is logged.
 func TestA9_A16_HandlerCommitsTheJoinedTransaction(t *testing.T) {
 	for name, result := range map[string]error{"and succeeds": nil, "and fails": fixture.ErrPlanned} {
 		t.Run(name, func(t *testing.T) {
@@ -166,7 +165,7 @@ func TestA9_A16_HandlerCommitsTheJoinedTransaction(t *testing.T) {
 	}
 }
 
-// A16: one that commits it by SQL text is not promised to be noticed, but has one effect as well.
+// A16: a handler that executes COMMIT as SQL may go undetected, but still has exactly one effect.
 func TestA16_HandlerCommitsTheJoinedTransactionBySQL(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 3)

@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A8, A19: the connection dies before, during and after COMMIT, many times each, under load. Every
-// delivery is made until it is acked, and once more, as a broker does that lost the ack.
+// A8, A19: under load, connections are killed repeatedly before, during and after COMMIT. Each message is delivered
+// until it is acked, and then again, as if the broker had lost the ack.
 func TestA8_A19_ConnectionKilledAroundCommit(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
@@ -37,7 +37,7 @@ func connectionKilledAroundCommit(t *testing.T, a fixture.Driver, way arrangemen
 
 	var mu sync.Mutex
 	next := 0
-	// take hands out the next message, and arms the proxy for a kill that is still missing.
+	// take returns the next message number, and arms the proxy for a moment that needs more kills.
 	take := func() (i int, more bool) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -75,5 +75,5 @@ func connectionKilledAroundCommit(t *testing.T, a fixture.Driver, way arrangemen
 	t.Logf("%d messages; killed before COMMIT %d, during %d, after %d", next,
 		proxy.killed[before].Load(), proxy.killed[during].Load(), proxy.killed[after].Load())
 	fixture.RequireOnce(t, direct, "racer", next)
-	require.Eventually(t, func() bool { return db.InUse() == 0 }, fixture.Timeout, time.Millisecond) // pgx closes a broken one a moment later
+	require.Eventually(t, func() bool { return db.InUse() == 0 }, fixture.Timeout, time.Millisecond) // pgx closes broken connections asynchronously
 }

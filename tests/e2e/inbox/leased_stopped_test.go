@@ -29,14 +29,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A holder's process is this test's binary, run again with these variables set.
+// These environment variables turn the test binary into a holder process.
 const (
 	holderDSN  = "WATERMILL_INBOX_TEST_HOLDER_DSN"
 	holderName = "WATERMILL_INBOX_TEST_HOLDER_NAME"
 )
 
-// A15: a process that is stopped past its lease loses the message to another one. When it goes on, its
-// completion is refused, its messages are not sent, and its redelivery is skipped.
+// A15: a process that is suspended beyond its lease loses the message to another process. When it resumes, it cannot
+// complete the message, its output is not sent, and its redelivery is skipped.
 func TestA15_StoppedHolderIsRefused(t *testing.T) {
 	t.Parallel()
 	if os.Getenv(holderDSN) != "" {
@@ -55,7 +55,7 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 			second.await(t, "begun")
 			goOn := func() {
 				if !late {
-					first.say(t, "finish") // its handler then succeeds as soon as the process goes on
+					first.say(t, "finish") // the handler succeeds as soon as the process resumes
 				}
 				require.NoError(t, first.cmd.Process.Signal(syscall.SIGCONT))
 				first.await(t, "result refused")
@@ -69,7 +69,7 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 				goOn()
 			}
 			first.say(t, "nack")
-			first.await(t, "result <nil>") // the redelivery, without the handler
+			first.await(t, "result <nil>") // the redelivery skips the handler
 			first.stop(t)
 			second.stop(t)
 
@@ -84,13 +84,13 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 	}
 }
 
-// endLease makes the lease of a process that is stopped run out now. Where it was stopped within a renewal, that
-// transaction would lock the row for as long, so it is ended too.
+// endLease expires the lease of a suspended process. It first terminates open transactions, because a process that was
+// suspended during a renewal still locks the row.
 func endLease(t *testing.T, db *sqlx.DB) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		// Ended is only what the inner query has found: in one WHERE, other tests' transactions may be ended before
-		// anybody asks for their database.
+		// Filter in a materialized CTE. In a single WHERE clause, pg_terminate_backend could run before the database
+		// filter and kill other tests' transactions.
 		var open int
 		err := db.Get(&open, `WITH transactions AS MATERIALIZED (
 				SELECT pid, state FROM pg_stat_activity
@@ -105,7 +105,7 @@ func endLease(t *testing.T, db *sqlx.DB) {
 	require.EqualValues(t, 1, n)
 }
 
-// holder is a consumer in a process of its own. It ends when its standard input does.
+// holder is a consumer in a separate process. It exits when its standard input is closed.
 type holder struct {
 	cmd   *exec.Cmd
 	stdin io.WriteCloser
@@ -128,7 +128,7 @@ func startHolder(t *testing.T, name, dsn string) *holder {
 	return h
 }
 
-// await reads until a line says what is awaited. A process that hangs is ended by the test's own time-out.
+// await reads the process's output until a line equals text. It relies on the test timeout if the process hangs.
 func (h *holder) await(t *testing.T, text string) {
 	t.Helper()
 	for h.lines.Scan() {
@@ -155,13 +155,13 @@ func (h *holder) stop(t *testing.T) {
 	require.NoError(t, h.cmd.Wait(), "%s", h.out.String())
 }
 
-// holderProcess is the main program of such a process: it is delivered one message, and its handler
-// finishes when it is told to.
+// holderProcess is the main function of a holder. It receives one message, and its handler waits for
+// the "finish" command.
 func holderProcess(t *testing.T) {
 	name := os.Getenv(holderName)
-	lease := time.Minute // nothing but the test ends it
+	lease := time.Minute // long enough not to expire during the test
 	if name == "first" {
-		lease = 5 * time.Second // it is to notice soon, by its next renewal, that it has lost the message
+		lease = 5 * time.Second // frequent renewals detect the lost lease quickly
 	}
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, os.Getenv(holderDSN))), dialect.Postgres)
 	outbox := outboxstore.New(work)
@@ -183,7 +183,7 @@ func holderProcess(t *testing.T) {
 			produced, err := next(msg)
 			if err != nil && log.Has("info", "WARNING: lease lost while the handler was running", fixture.ID(0)) {
 				fmt.Println("result refused")
-				select { // the other process is to be done by the redelivery, which would be held
+				select { // delay the redelivery, which would block until the other process is done
 				case <-nack:
 				case <-over:
 				}

@@ -20,15 +20,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A15: a handler that takes longer than its lease runs once, although another process is offered the
-// message all the time; what it publishes and returns is sent once it has succeeded.
+// A15: a handler that outlasts its lease duration runs once, although another process keeps receiving the message. Its
+// output is sent only after it succeeds.
 func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
-	t.Parallel() // it takes its time, beside others that do
+	t.Parallel() // the test spends most of its time waiting
 	for _, database := range fixture.Databases {
 		t.Run(database.Name, func(t *testing.T) {
 			t.Parallel()
 			db := database.Open(t)
-			const lease = 12 * time.Second // a busy machine may stand still for a part of it
+			const lease = 12 * time.Second // long enough to survive a stall on a busy machine
 			takes := time.Duration(fixture.Size(14, 40)) * time.Second
 			var runs, inFlight atomic.Int32
 			sent := &fake.Publisher{}
@@ -46,14 +46,14 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 				subscriber := router.Configure(deliveries[i], router.SubscriberConfig{Mode: router.Leased, Lease: lease, EnableAccepted: router.Off})
 				r.AddHandler("remote", "orders", subscriber, "done", sent, func(msg *message.Message) ([]*message.Message, error) {
 					runs.Add(1)
-					close(begun) // a second run panics, and shows in runs
+					close(begun) // a second call panics here, after runs has counted it
 					_, err := uow.Tx[*sql.Tx](msg.Context())
 					require.ErrorIs(t, err, uow.ErrNoTransaction)
 					if err := outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "published", nil)); err != nil {
 						return nil, err
 					}
 					select {
-					case <-time.After(takes): // the remote service takes its time
+					case <-time.After(takes): // simulates a slow remote service
 					case <-msg.Context().Done():
 						return nil, msg.Context().Err()
 					}

@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// D4: one message never needs two connections at once. Producer, inbox, outbox, forwarder and
-// consumers share a pool of one.
+// D4: a message never needs two connections at the same time. The producer, inbox, outbox, forwarder and consumers
+// share a single connection.
 func TestD4_PoolOfOneRunsTheWholePath(t *testing.T) {
 	t.Parallel()
 	const messages = 100

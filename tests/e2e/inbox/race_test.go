@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A6, A7: of deliveries at the same time exactly one has an effect, at every isolation level, and
-// nobody sees an error that is more than a reason to deliver again.
+// A6, A7: concurrent deliveries of a message have exactly one effect at every isolation level. They fail only with
+// errors that a redelivery resolves.
 func TestA6_A7_RaceAtEveryIsolationLevel(t *testing.T) {
 	for _, test := range []struct {
 		fixture.Driver
@@ -50,7 +50,7 @@ func raceAt(t *testing.T, a fixture.Driver, level sql.IsolationLevel, way arrang
 			return err
 		}
 		if runs[i].Add(1) == 1 && i%5 == 0 {
-			return fixture.ErrPlanned // after the effect: it must not survive
+			return fixture.ErrPlanned // the effect must be rolled back
 		}
 		return nil
 	})
@@ -67,7 +67,7 @@ func raceAt(t *testing.T, a fixture.Driver, level sql.IsolationLevel, way arrang
 			}
 			group.Wait()
 		})
-		// The pool must give a connection at any time: deliveries that wait for each other would not.
+		// Deliveries that wait for each other must not exhaust the pool.
 		ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
 		assert.NoError(t, work.Ping(ctx))
 		cancel()

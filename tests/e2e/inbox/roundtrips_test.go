@@ -22,8 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// wire counts what a client asks of Postgres: each message after which it waits for the server to be
-// ready again is a round trip.
+// wire is a Postgres proxy that counts round trips: client messages that wait for the server to become ready again.
 type wire struct {
 	listener net.Listener
 	server   string
@@ -33,7 +32,7 @@ type wire struct {
 	open     []net.Conn
 }
 
-// newWire returns the counter and the DSN that leads through it.
+// newWire starts a wire and returns it with a DSN that connects through it.
 func newWire(t *testing.T, dsn string) (*wire, string) {
 	u, err := url.Parse(dsn)
 	require.NoError(t, err)
@@ -97,11 +96,11 @@ func (w *wire) close() {
 	w.wait.Wait()
 }
 
-// H6: an inbox adds no round trip to a plain transaction on pgx, and one by database/sql. What a
-// handler sends adds one, however many messages they are.
+// H6: the inbox adds no round trip to a transaction with pgx, and one with database/sql. Outgoing messages add one
+// more, regardless of their number.
 func TestH6_RoundTrips(t *testing.T) {
-	// A failed handler costs one more than its ROLLBACK: the middleware asks whether the database is
-	// away. The last column is 0 where Seen does not look.
+	// A failed handler costs one round trip besides ROLLBACK, because the middleware checks whether the database is
+	// available. The last column is 0 for drivers on which Seen runs no query.
 	type counts [7]int64
 	tests := []struct {
 		fixture.Driver
@@ -125,7 +124,7 @@ func TestH6_RoundTrips(t *testing.T) {
 			wire, dsn := newWire(t, dsn)
 			var got counts
 			cases := roundTripCases(t, test.Open(t, dsn, 1))
-			for range 4 { // the first ones connect and prepare
+			for range 4 { // the early rounds connect and prepare statements
 				for i, run := range cases {
 					before := wire.asked.Load()
 					run()
@@ -139,7 +138,7 @@ func TestH6_RoundTrips(t *testing.T) {
 	t.Log("\n" + strings.Join(table, "\n"))
 }
 
-// roundTripCases are the columns of the table.
+// roundTripCases returns one function for each column of the table.
 func roundTripCases(t *testing.T, db fixture.Pool) []func() {
 	const consumer = "racer"
 	var fails bool
@@ -175,7 +174,7 @@ func roundTripCases(t *testing.T, db fixture.Pool) []func() {
 			require.NoError(t, db.Work.Do(t.Context(), func(ctx context.Context) error { return db.Effect(ctx, consumer, "plain") }))
 		},
 		fresh,
-		func() { number--; fresh() }, // the same again
+		func() { number--; fresh() }, // a duplicate
 		deliver(true, 0),
 		deliver(false, 1),
 		deliver(false, 10),

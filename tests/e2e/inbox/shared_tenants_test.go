@@ -15,7 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A21, C1: each message sets its tenant's schema. What it returns goes into the outbox there, and not into that of the last one.
+// A21, C1: the handler sets a tenant's schema for each message. Each output goes to that tenant's outbox, not to the
+// outbox of the last message in the shared transaction.
 func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 	direct, dsn := fixture.OpenPostgresDSN(t)
 	tenants := []string{"ta", "tb", "tc"}

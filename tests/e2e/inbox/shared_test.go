@@ -23,8 +23,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A7, A21: messages that change a few rows in any order keep these locked for one another once they share transactions, which then wait in a
-// circle. That costs time, and no message its one effect.
+// A7, A21: shared transactions deadlock when their messages update the same rows in different orders. This costs time,
+// but each message still has exactly one effect.
 func TestA7_A21_SharedTransactionsThatWaitForOneAnother(t *testing.T) {
 	const counters = 6
 	messages := fixture.Size(200, 1000)
@@ -59,7 +59,8 @@ func TestA7_A21_SharedTransactionsThatWaitForOneAnother(t *testing.T) {
 	require.Equal(t, messages, sum)
 }
 
-// A5, A21: a handler that overlooks a failed statement is told from its neighbours, whose statements Postgres refuses behind it.
+// A5, A21: if a handler ignores a failed statement, only its message fails, although Postgres also rejects the
+// statements of later messages in the transaction.
 func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 	for _, a := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative} {
 		t.Run(a.Name, func(t *testing.T) {
@@ -77,7 +78,7 @@ func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 					}
 					return nil, db.Effect(msg.Context(), "racer", msg.UUID)
 				}))
-			// Messages that come together share a transaction unless the machine is very busy.
+			// Repeat until the messages share a transaction, which may not happen on a busy machine.
 			good := 0
 			for round := 0; log.Count("info", "A message has failed in a transaction that it shared", fmt.Sprintf("overlooks %d", round-1)) == 0; round++ {
 				require.Less(t, round, 1000)
@@ -100,7 +101,7 @@ func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 	}
 }
 
-// A7, A21: messages that share a transaction do not wait for another delivery of one of them for as long as it would by itself.
+// A7, A21: a shared transaction does not wait the full LockWait for a concurrent delivery of one of its messages.
 func TestA7_A21_CopyElsewhereIsWaitedForByItself(t *testing.T) {
 	direct, dsn := fixture.OpenPostgresDSN(t)
 	db := fixture.PQPrepared.Open(t, dsn, 2)
@@ -117,11 +118,11 @@ func TestA7_A21_CopyElsewhereIsWaitedForByItself(t *testing.T) {
 	require.Equal(t, dialect.LockTimeout, db.Work.Class(err), err)
 }
 
-// plainStore stages rows one by one, as a store of an application's own may.
+// plainStore inserts rows one at a time, as a custom store might.
 type plainStore struct{ middleware.BatchStore }
 
-// A7, A21: on Postgres a wait for another delivery that was in vain ends the transaction. That is not laid at the neighbours' door, whose rows a store
-// stages one by one.
+// A7, A21: on Postgres, a timeout while waiting for a concurrent delivery aborts the shared transaction. The other
+// messages do not count as failed, even if the store inserts rows one at a time.
 func TestA7_A21_CopyElsewhereAccusesNobody(t *testing.T) {
 	direct, dsn := fixture.OpenPostgresDSN(t)
 	db, log := fixture.PQPrepared.Open(t, dsn, 8), testlog.New()

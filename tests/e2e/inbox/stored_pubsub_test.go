@@ -16,13 +16,12 @@ import (
 
 type suiteTest = func(*testing.T, tests.TestContext, tests.PubSubConstructor)
 
-// B4: what the inbox accepts and delivers passes Watermill's own suite for transports, on a SQLite file.
-// Test by test, because the suite skips what does not apply: the consumers of a topic are the
-// publisher's to name, and there is no server to restart.
+// B4: the durable inbox passes Watermill's Pub/Sub test suite on SQLite. The tests are listed individually to avoid
+// skipped ones: the publisher chooses a topic's consumers, and there is no server to restart.
 func TestB4_DurableInboxIsAWatermillTransport(t *testing.T) {
 	t.Parallel()
 	db := fixture.OpenSQLite(t)
-	db.SetMaxOpenConns(4) // one writes at a time, and the pool in front of them is fair
+	db.SetMaxOpenConns(4) // SQLite has one writer at a time, and waiting in the pool is fair
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
 	run := func(name string, fn suiteTest, workers int, features tests.Features) {
 		features.ForceShort = !fixture.Full()
@@ -53,6 +52,6 @@ func storedPubSub(t *testing.T, store inboxstore.Acceptor, workers int) (message
 		Workers: workers, Poll: 50 * time.Millisecond, MinRetry: time.Millisecond, MaxRetry: 10 * time.Millisecond, CloseTimeout: 100 * time.Millisecond,
 	})
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, subscriber.Close()) }) // some tests of the suite leave one open
+	t.Cleanup(func() { require.NoError(t, subscriber.Close()) }) // some tests in the suite do not close the subscriber
 	return publisher, subscriber
 }

@@ -25,12 +25,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The process that accepts is this test's binary, run again with this variable set.
+// This environment variable turns the test binary into a webhook server.
 const processWebhook = "WATERMILL_INBOX_TEST_WEBHOOK_DSN"
 
-// B1, B2, B4: one event is posted five times, three of them at once, to a process that is killed by
-// SIGKILL between accepting and handling. It is accepted once, answered 200 five times, and handled
-// once by the next process.
+// B1, B2, B4: an event is posted five times, three of them concurrently. The process is killed with SIGKILL before it
+// handles the event. All five requests get status 200, the event is stored once, and the next process handles it once.
 func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 	if dsn := os.Getenv(processWebhook); dsn != "" {
 		webhookProcess(t, dsn)
@@ -45,7 +44,7 @@ func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 
 	cmd := exec.Command(os.Args[0], "-test.run=^TestB1_B4_WebhookAcceptedByAProcessThatIsKilled$")
 	cmd.Env = append(os.Environ(), processWebhook+"="+dsn)
-	stdin, err := cmd.StdinPipe() // it ends when its input does, so that none outlives the test
+	stdin, err := cmd.StdinPipe() // the process exits when stdin is closed, so it cannot outlive the test
 	require.NoError(t, err)
 	defer func() { _ = stdin.Close() }()
 	stdout, err := cmd.StdoutPipe()
@@ -91,7 +90,7 @@ func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 	require.Equal(t, []string{"processed"}, states)
 }
 
-// webhookProcess accepts until its standard input ends, and handles nothing.
+// webhookProcess accepts events, without handling them, until its standard input is closed.
 func webhookProcess(t *testing.T, dsn string) {
 	db, err := sqlx.Open("sqlite", dsn)
 	require.NoError(t, err)
@@ -102,8 +101,8 @@ func webhookProcess(t *testing.T, dsn string) {
 	require.NoError(t, db.Close())
 }
 
-// handleAccepted runs a router whose handler is the consumer, over the subscriber, or over the inbox
-// alone where it is nil.
+// handleAccepted runs a router with a handler for consumer. If subscriber is nil, the handler reads
+// only from the durable inbox.
 func handleAccepted(t *testing.T, db *sqlx.DB, d dialect.Dialect, consumer string, subscriber message.Subscriber) (stop func()) {
 	t.Helper()
 	work := uow.New(uow.SQLX(db), d)

@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// report is what check says in JSON.
+// report is the JSON output of the check command.
 type report struct {
 	OK       bool
 	Findings []struct {
@@ -29,7 +29,7 @@ type report struct {
 	}
 }
 
-// A14: the command line on MySQL and MariaDB, from the tables to a dead message, and as a user who may do no more than it says.
+// A14: the CLI works on MySQL and MariaDB, from migration to replay. The grants that it recommends are sufficient.
 func TestA14_CommandLine(t *testing.T) {
 	dsn, program := servicetest.MySQLDSN(t), filepath.Join(t.TempDir(), "watermill-inbox")
 	// Unlike "go build", "go run" caches the linked executable.

@@ -22,7 +22,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// page is the operator's page over an empty database. Its statements are this dialect's own; what it makes of them is tested in package console.
+// page is the web console on an empty database. These tests cover the console's MySQL statements;
+// package console tests the rendering.
 type page struct {
 	http.Handler
 	work   *uow.UnitOfWork
@@ -58,7 +59,7 @@ func (p page) get(t *testing.T, path string) string {
 	return p.ask(t, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/"+path, nil))
 }
 
-// post sends a form, as a browser does from the page itself.
+// post submits a form as a same-origin browser request.
 func (p page) post(t *testing.T, path string, form url.Values) string {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/"+path, strings.NewReader(form.Encode()))
@@ -69,7 +70,7 @@ func (p page) post(t *testing.T, path string, form url.Values) string {
 
 var listed = regexp.MustCompile(`find\?id=([^"&]+)"`)
 
-// ids are the messages that a page lists, in its order.
+// ids returns the message IDs that a page lists, in order.
 func ids(page string) (found []string) {
 	for _, m := range listed.FindAllStringSubmatch(page, -1) {
 		found = append(found, m[1])
@@ -77,7 +78,7 @@ func ids(page string) (found []string) {
 	return found
 }
 
-// every makes a message in each state of both boxes, with and without an ordering key where it may have one.
+// every creates a message in each inbox and outbox state, with and without an ordering key where the state allows one.
 func (p page) every(t *testing.T) {
 	t.Helper()
 	for i := range 3 {
@@ -117,7 +118,7 @@ func (p page) every(t *testing.T) {
 	}
 	for _, id := range []string{"refused", "published", "held", "held-keyed"} {
 		e := order(id)
-		e.DueAt = time.Now().Add(-time.Hour) // before what is staged
+		e.DueAt = time.Now().Add(-time.Hour) // so that it is claimed before the pending messages
 		if strings.HasSuffix(id, "-keyed") {
 			e.OrderingKey = id
 		}
@@ -177,7 +178,8 @@ var (
 	ago = regexp.MustCompile(`\d+ s\b`)
 )
 
-// E1: the first page counts what each consumer, and the outbox, has to do: what waits, is delayed, runs, fails and is dead, and the age of the oldest.
+// E1: for each consumer and the outbox, the overview shows the number of messages in each state and
+// the age of the oldest.
 func TestE1_PageCountsEveryState(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		p.every(t)
@@ -220,7 +222,7 @@ func TestE1_PageSeparatesScheduledFromRetrying(t *testing.T) {
 
 var next = regexp.MustCompile(`rel="next" href="\./([^"]+)"`)
 
-// all are the messages of all pages of a list, each of which comes once.
+// all returns the message IDs from all pages of a list, and checks that none is repeated.
 func (p page) all(t *testing.T, list string) (found []string) {
 	t.Helper()
 	seen := map[string]bool{}
@@ -239,7 +241,7 @@ func (p page) all(t *testing.T, list string) (found []string) {
 	return found
 }
 
-// change writes what no store would.
+// change executes raw SQL, to set up rows that the stores would not write.
 func (p page) change(t *testing.T, statements ...string) {
 	t.Helper()
 	require.NoError(t, p.work.Do(t.Context(), func(ctx context.Context) error {
@@ -253,7 +255,7 @@ func (p page) change(t *testing.T, statements ...string) {
 	}))
 }
 
-// E1: pages of a list follow each other without a gap, however many messages have one time, of several consumers whose names are no plain words.
+// E1: pagination skips no message, even with identical timestamps and special characters in consumer names.
 func TestE1_PagesFollowEachOther(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		consumers := []string{"billing", `o'neill "\'); -- ?`, "受信箱"}
@@ -310,7 +312,7 @@ func TestE1_ConsumerFilterTakesAnyName(t *testing.T) {
 	})
 }
 
-// E1: a list goes on until it has found what is asked for, behind more rows than it looks at first, and ends where nothing is.
+// E1: a filtered list finds a match beyond the rows that it scans first, and terminates if there is no match.
 func TestE1_PageLooksBehindOtherMessages(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		const (
@@ -347,7 +349,7 @@ func TestE1_PageLooksBehindOtherMessages(t *testing.T) {
 	})
 }
 
-// E2, E5: messages are changed by the page, one of them with another payload.
+// E2, E5: the console retries, requeues and edits messages.
 func TestE2_E5_PageChangesMessages(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		p.every(t)

@@ -21,7 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// size is the number of rows of a kind.
+// size returns full if WATERMILL_INBOX_FULL is set, and quick if not.
 func size(quick, full int) int {
 	if os.Getenv("WATERMILL_INBOX_FULL") != "" {
 		return full
@@ -29,7 +29,7 @@ func size(quick, full int) int {
 	return quick
 }
 
-// numbers gives i from 1 to n, without a recursion, of which the servers allow 1,000 steps.
+// numbers returns a subquery that yields i from 1 to n. It avoids recursion, which the servers limit to 1,000 steps.
 func numbers(n int) string {
 	const digit = `(SELECT 0 AS d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)`
 	sum, from := "1", ""
@@ -45,8 +45,8 @@ func numbers(n int) string {
 
 const micros = `TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))`
 
-// reader counts the rows that its one connection reads. The servers count what is in their own temporary tables too, and MariaDB by itself
-// those that it passes over in an index.
+// reader counts the rows that its single connection reads. The count includes rows of internal temporary tables, and
+// the skipped index entries that MariaDB reports separately.
 type reader struct {
 	db *sql.DB
 }
@@ -66,7 +66,7 @@ func (r reader) total(t *testing.T) (n int) {
 	return n
 }
 
-// atMost runs an operation, which may read so many rows, whatever the tables hold.
+// atMost runs an operation and checks that it reads at most the given number of rows.
 func (r reader) atMost(t *testing.T, rows int, name string, operation func() error) {
 	t.Helper()
 	before, began := r.total(t), time.Now()
@@ -177,7 +177,8 @@ func TestE1_ListsResumeAmongEqualTimes(t *testing.T) {
 	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql inbox_handled", 3, "", now, "audit", "2", 2))
 }
 
-// B8: that a batch names the messages which came first costs it no row more: 500 that are all handled already take 2,707 on MariaDB.
+// B8: identifying the original of each duplicate in a batch reads no extra rows. A batch of 500
+// duplicates reads 2,707 rows on MariaDB.
 func TestB8_BatchOfDuplicatesReadsLittle(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))

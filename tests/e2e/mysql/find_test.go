@@ -17,12 +17,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// longest gives a text of as many bytes as a name or an id may have. It differs from others at its end only.
+// longest returns a name or ID of the maximum length, with the given suffix.
 func longest(end string) string {
 	return strings.Repeat("é", (inbox.MaxID-len(end))/2) + strings.Repeat("x", (inbox.MaxID-len(end))%2) + end
 }
 
-// B8: names and ids of the greatest length are told apart, and none is cut.
+// B8: names and IDs of the maximum length stay distinct and are not truncated.
 func TestB8_LongestNames(t *testing.T) {
 	_, work, in := openInbox(t, "")
 	out := outboxstore.New(work)
@@ -81,7 +81,7 @@ func TestB8_KeyThatNoMessageHolds(t *testing.T) {
 	}
 }
 
-// B8: a message is found behind more topics than the servers let a recursion have steps.
+// B8: Find works when the number of topics exceeds the server's recursion limit.
 func TestB8_MessageBehindManyTopics(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	_, out := outboxOf(t, db, dialect.MySQL)
@@ -96,7 +96,8 @@ func TestB8_MessageBehindManyTopics(t *testing.T) {
 	}
 }
 
-// B10: a message of the longest topic is edited as others are, with any bytes, and the copy holds those that it had.
+// B10: editing works with the longest topic and with arbitrary payload bytes. The saved copy
+// preserves the original payload.
 func TestB10_EditedMessageOfAnyBytes(t *testing.T) {
 	var every []byte
 	for i := range 256 {

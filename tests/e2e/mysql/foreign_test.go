@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C5, D6: a producer in another language stages a message by the statements of the documents.
+// C5, D6: a producer in another language can enqueue a message with the statements in docs/formats.md.
 func TestC5_D6_ProducerInAnotherLanguage(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/formats.md")
 	require.NoError(t, err)

@@ -30,7 +30,8 @@ func execute(t *testing.T, db *sql.DB, statements ...string) {
 	}
 }
 
-// handled is a handler behind unit of work and inbox, as the router has it.
+// handled wraps handle in the unit-of-work and inbox middlewares, as the router does. The returned
+// function delivers a message.
 func handled(db *sql.DB, handle func(tx *sql.Tx, msg *message.Message) error) func(id string) error {
 	work := uow.New(uow.SQL(db), dialect.MySQL)
 	handler := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(middleware.Inbox(inboxstore.New(work), middleware.InboxConfig{
@@ -48,7 +49,8 @@ func handled(db *sql.DB, handle func(tx *sql.Tx, msg *message.Message) error) fu
 	}
 }
 
-// A5: a statement at which the server commits does not take the inbox row along: the message is handled when it comes again.
+// A5: a statement that would implicitly commit the inbox row is rejected, so the message is still
+// handled on redelivery.
 func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
@@ -71,7 +73,7 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 	require.ErrorIs(t, uow.New(uow.SQL(db), dialect.MySQL).Do(t.Context(), func(ctx context.Context) error {
 		tx, err := uow.Tx[*sql.Tx](ctx)
 		require.NoError(t, err)
-		for _, statement := range []string{`CREATE TABLE made (n INT)`, `INSERT INTO made VALUES (1)`} { // it commits nothing that came before
+		for _, statement := range []string{`CREATE TABLE made (n INT)`, `INSERT INTO made VALUES (1)`} { // allowed, because there is no earlier work to commit
 			_, err = tx.Exec(statement)
 			require.NoError(t, err)
 		}
@@ -82,7 +84,7 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 	require.ErrorIs(t, uow.New(uow.SQL(db), dialect.MySQL).Do(t.Context(), func(ctx context.Context) error {
 		tx, err := uow.Tx[*sql.Tx](ctx)
 		require.NoError(t, err)
-		_, err = tx.Exec(`DROP TABLE nowhere`) // it has committed all the same
+		_, err = tx.Exec(`DROP TABLE nowhere`) // commits implicitly even though it fails
 		require.Error(t, err)
 		_, err = tx.Exec(`INSERT INTO made VALUES (1)`)
 		require.NoError(t, err)
@@ -110,20 +112,20 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 	}), "TRUNCATE would implicitly commit")
 	require.NoError(t, owned.Rollback())
 
-	tx, err := db.Begin() // no unit of work: a migration tool does so
+	tx, err := db.Begin() // DDL is allowed outside a unit of work, as migration tools require
 	require.NoError(t, err)
 	_, err = tx.Exec(`CREATE TABLE migrated (n INT)`)
 	require.NoError(t, err)
 	require.NoError(t, tx.Commit())
 }
 
-// A5: a deadlock may show as late as the rows are closed, whose error nobody looks at.
+// A5: a deadlock is detected even if it first surfaces in Rows.Close, whose error callers usually ignore.
 func TestA5_DeadlockWhereRowsAreClosed(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	db, other := openOne(t, dsn), openOne(t, dsn)
 	execute(t, other, `CREATE TABLE written (n INT)`, `CREATE TABLE locked (id INT PRIMARY KEY, pad MEDIUMTEXT)`)
 	for id := range 60 {
-		_, err := other.Exec(`INSERT INTO locked VALUES (?, ?)`, id, strings.Repeat("x", 200_000)) // more than the sockets hold
+		_, err := other.Exec(`INSERT INTO locked VALUES (?, ?)`, id, strings.Repeat("x", 200_000)) // larger than the socket buffers in total
 		require.NoError(t, err)
 	}
 	err := uow.New(uow.SQL(db), dialect.MySQL).Do(t.Context(), func(ctx context.Context) error {
@@ -156,7 +158,7 @@ func TestA5_DeadlockWhereRowsAreClosed(t *testing.T) {
 	require.Zero(t, count(t, other, `SELECT COUNT(*) FROM written`))
 }
 
-// A19: a statement that is sent while the rows of another one are open is the handler's fault, and no outage.
+// A19: executing a statement while another query's rows are open counts as a handler error, not an outage.
 func TestA19_HandlerThatWritesWhileItReads(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
@@ -180,7 +182,7 @@ func TestA19_HandlerThatWritesWhileItReads(t *testing.T) {
 	require.Equal(t, 1, runs)
 }
 
-// A7: a wait for a row that somebody else has reaches the server's bound, and the handler runs anew.
+// A7: the handler is retried after a row lock timeout.
 func TestA7_HandlerWaitsForARow(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	db, other := openOne(t, dsn+"?innodb_lock_wait_timeout=1"), openOne(t, dsn)
@@ -202,7 +204,8 @@ func TestA7_HandlerWaitsForARow(t *testing.T) {
 	require.Equal(t, 4, count(t, other, `SELECT n FROM stock`))
 }
 
-// D6: character sets that stand in many connection strings have no emoji, or garble texts. The pool has a better one, or the start refuses.
+// D6: several common character sets lack emoji or garble text. The pool either upgrades the character
+// set or fails the startup check.
 func TestD4_D6_CharacterSets(t *testing.T) {
 	for parameters, garbled := range map[string]bool{
 		"": false, "?charset=utf8&parseTime=True&loc=Local": false, "?collation=utf8_general_ci": false, "?charset=ascii": false,
@@ -234,7 +237,7 @@ func TestD4_D6_CharacterSets(t *testing.T) {
 	}
 }
 
-// B4: a message that nearly fills a packet can be kept when it is dead: its payload is sent once.
+// B4: a dead message of almost max_allowed_packet bytes can be stored, because its payload is sent only once.
 func TestB4_GreatMessageIsKept(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))

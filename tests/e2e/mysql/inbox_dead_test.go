@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// openInbox gives an inbox on an empty database. set is what a user may have in the connection string.
+// openInbox returns an inbox on an empty database. It appends set to the connection string.
 func openInbox(t *testing.T, set string) (*sql.DB, *uow.UnitOfWork, *inboxstore.Store) {
 	t.Helper()
 	db := openPool(t, servicetest.MySQLDSN(t)+set, 16)
@@ -42,7 +42,7 @@ func failed(consumer, id, payload string) inbox.Postponed {
 
 func hour(int) time.Duration { return time.Hour }
 
-// B7: of two dead messages with one idempotency key one is replayed, and the others too.
+// B7: if two dead messages share an idempotency key, only one is replayed. Other messages are unaffected.
 func TestInboxB7_ReplayOfTwoWithOneBusinessKey(t *testing.T) {
 	_, _, store := openInbox(t, "")
 	for id, key := range map[string]string{"a": "invoice-1", "b": "invoice-1", "c": ""} {
@@ -53,7 +53,7 @@ func TestInboxB7_ReplayOfTwoWithOneBusinessKey(t *testing.T) {
 	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 2}, changed)
 }
 
-// B6: a consumer's name may have 255 bytes, also where its messages wait for their next try.
+// B6: the retry queue accepts a consumer name of 255 bytes.
 func TestInboxB6_FailedMessageOfTheLongestConsumer(t *testing.T) {
 	for name, set := range map[string]string{"strict": "", "not strict": "?sql_mode=%27%27"} {
 		t.Run(name, func(t *testing.T) {
@@ -68,7 +68,8 @@ func TestInboxB6_FailedMessageOfTheLongestConsumer(t *testing.T) {
 	}
 }
 
-// B1, B6: where the numbers are behind the messages, as after a restored table, nobody's message is replaced by another one.
+// B1, B6: if the sequence table is behind the messages, as after a restore, a new message does not
+// overwrite an existing one.
 func TestInboxB6_MessageWhoseNumberIsTaken(t *testing.T) {
 	for name, keep := range map[string]func(*inboxstore.Store) error{
 		"failed": func(store *inboxstore.Store) error {
@@ -88,8 +89,8 @@ func TestInboxB6_MessageWhoseNumberIsTaken(t *testing.T) {
 	}
 }
 
-// A6, B1: a handler accepts a message that had died, with or without an ordering key, and its transaction stays open: nobody else's
-// message waits for it.
+// A6, B1: an open transaction that accepts a previously dead message does not block other messages,
+// with or without an ordering key.
 func TestInboxA6_OthersDoNotWaitForADeadMessageThatComesAgain(t *testing.T) {
 	for name, ordering := range map[string]string{"without a key": "", "with a key": "account-1"} {
 		t.Run(name, func(t *testing.T) {
@@ -116,7 +117,7 @@ func TestInboxA6_OthersDoNotWaitForADeadMessageThatComesAgain(t *testing.T) {
 	}
 }
 
-// B6: a message that fails, and is put behind an earlier one of its ordering key, in several deliveries at once waits once.
+// B6: concurrent deliveries that queue a message behind an earlier one with the same ordering key store it only once.
 func TestInboxB6_CopiesOfOneMessageAtOnce(t *testing.T) {
 	db, _, store := openInbox(t, "")
 	first := failed("billing", "first", "x")

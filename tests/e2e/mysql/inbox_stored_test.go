@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// atOnce runs n operations that begin together.
+// atOnce runs n operations concurrently, starting them together.
 func atOnce(t *testing.T, n int, operation func(n int) error) {
 	t.Helper()
 	start := make(chan struct{})
@@ -31,7 +31,7 @@ func atOnce(t *testing.T, n int, operation func(n int) error) {
 	running.Wait()
 }
 
-// D6: payloads arrive whole, also where the server keeps what it inserts in a table of its own first.
+// D6: payloads are stored intact, even if the server buffers them in a temporary table.
 func TestInboxD6_PayloadsArriveWhole(t *testing.T) {
 	db, _, store := openInbox(t, "?sql_buffer_result=1")
 	envelopes := make([]inboxstore.Envelope, 100)
@@ -43,7 +43,7 @@ func TestInboxD6_PayloadsArriveWhole(t *testing.T) {
 	require.Equal(t, len(envelopes), count(t, db, `SELECT COUNT(*) FROM inbox_stored WHERE payload = CONCAT('payload of ', message_id)`))
 }
 
-// A18: a row with an id that is no UTF-8, as somebody else's program may write it, is purged as the others are.
+// A18: Purge deletes a row whose ID is not valid UTF-8, which another program might write.
 func TestInboxA18_PurgeOfAForeignRow(t *testing.T) {
 	db, _, store := openInbox(t, "")
 	execute(t, db, `INSERT INTO inbox_messages (consumer, message_id, recorded_at) VALUES ('billing', 0x6dfc6c6c, 1), ('billing', 'good', 2)`,
@@ -55,8 +55,8 @@ func TestInboxA18_PurgeOfAForeignRow(t *testing.T) {
 	require.Zero(t, count(t, db, `SELECT (SELECT COUNT(*) FROM inbox_messages) + (SELECT COUNT(*) FROM inbox_failures)`))
 }
 
-// A15: a worker has died with its leases, and the broker delivers each message to two others: one takes it over. The
-// other one may begin anew.
+// A15: when two workers receive a message whose lease has expired, exactly one takes it over. The other may have to
+// retry its transaction.
 func TestInboxA15_TakeOverByTwo(t *testing.T) {
 	for name, same := range map[string]func(message, delivery int) inbox.Key{
 		"by id": func(n, _ int) inbox.Key { return inbox.Key{Consumer: "billing", MessageID: fmt.Sprint("m", n)} },
@@ -86,7 +86,7 @@ func TestInboxA15_TakeOverByTwo(t *testing.T) {
 	}
 }
 
-// A6: a delivery alone, a batch and an acceptance of one message take its rows in one order, so that none is the victim of a deadlock.
+// A6: TryBegin, TryBeginBatch and Accept lock a message's rows in the same order, so they cannot deadlock.
 func TestInboxA6_PairsTakeTheRowsInOneOrder(t *testing.T) {
 	_, work, store := openInbox(t, "")
 	key := func(n int) inbox.Key {

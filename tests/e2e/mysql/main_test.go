@@ -32,20 +32,21 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// way is one way in which the suites run.
+// way is a database configuration on which the suites run.
 type way struct {
 	name     string
 	dialect  dialect.Dialect
 	features storetest.Features
 	sqlx     bool
-	set      string // what a user may have set in the connection string
-	rare     bool   // the suites run on it only with WATERMILL_INBOX_FULL: the others have all of it
+	set      string // extra connection string parameters
+	rare     bool   // runs only with WATERMILL_INBOX_FULL, because other configurations cover it
 }
 
 var (
 	features = storetest.Features{
 		SQL: true, Rows: `SELECT count(*) FROM inbox_messages WHERE state = 'p'`,
-		// The server's own count: its list of transactions is a copy that is not renewed while somebody reads it often.
+		// Use the status counter. The server's transaction list is a cache that is not refreshed
+		// while it is polled frequently.
 		Waiting: `SELECT CAST(variable_value AS SIGNED) FROM /*!80000 performance_schema *//*M! information_schema */.global_status
 			WHERE variable_name = 'Innodb_row_lock_current_waits'`,
 	}
@@ -68,7 +69,7 @@ func single(f storetest.Features) storetest.Features {
 	return f
 }
 
-// open gives an empty database with the library's tables. A wait for a lock has the bound, in seconds.
+// open returns a unit of work on an empty, migrated database. The lock wait timeout is bound, in seconds.
 func (w way) open(t testing.TB, bound string) *uow.UnitOfWork {
 	return w.connect(t, servicetest.MySQLDSN(t), bound, w.createTables)
 }
@@ -111,7 +112,7 @@ func comment(statement string) bool {
 	return true
 }
 
-// The lock wait is the connection's: a minute for who must not end by it, the least for who must.
+// Lock wait timeouts in seconds, set per connection. Tests that expect a timeout use short, which is the minimum.
 const (
 	long  = "60"
 	short = "1"
@@ -160,7 +161,7 @@ func TestLeased(t *testing.T) {
 func TestOutbox(t *testing.T) {
 	for _, w := range ways {
 		if w.features.SingleConnection {
-			continue // claims, write-backs and operations have transactions of their own
+			continue // claims, status updates and admin operations use separate transactions
 		}
 		t.Run(w.name, func(t *testing.T) {
 			open := w.suite(t)

@@ -59,7 +59,7 @@ func indexed(t *testing.T, db *sql.DB, d dialect.Dialect) (found bool) {
 	return found
 }
 
-// D3: a pool of one is enough.
+// D3: migrations need only one connection.
 func TestD3_UpTwiceAndDown(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	for _, names := range []dialect.Names{{}, {Inbox: "taken", Outbox: "order", Version: "select"}} {
@@ -103,7 +103,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 	require.Equal(t, 9, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
-// D3: some of many are interrupted as soon as the first table is there.
+// D3: concurrent migrations succeed although half of them are canceled once the first table exists.
 func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	interrupted, interrupt := context.WithCancel(t.Context())
@@ -129,14 +129,14 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	require.Equal(t, 9, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
 }
 
-// D3: the server commits at each change of a table, so a migration may stop half way. It is repeated.
+// D3: MySQL commits after each DDL statement, so a migration can stop halfway. Running it again completes it.
 func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	for _, interruption := range [][]string{
 		{`DELETE FROM inbox_schema_history WHERE version_id >= 3`, `DROP TABLE outbox_messages_marks`},
 		{`DELETE FROM inbox_schema_history WHERE version_id >= 1`, `DROP TABLE outbox_messages`},
-		{`DELETE FROM inbox_schema_history`, `DROP TABLE inbox_schema`}, // before the history's first row
+		{`DELETE FROM inbox_schema_history`, `DROP TABLE inbox_schema`}, // interrupted before the first history row
 	} {
 		for _, statement := range interruption {
 			_, err := db.Exec(statement)
@@ -149,7 +149,7 @@ func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 	}
 }
 
-// D3: who waits for another process does so until the context ends, however short the driver waits for an answer.
+// D3: Up waits for another process's migration lock until the context is done, regardless of the driver's read timeout.
 func TestD3_WaitingOutlastsTheReadTimeout(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	other := openOne(t, dsn)
@@ -162,7 +162,7 @@ func TestD3_WaitingOutlastsTheReadTimeout(t *testing.T) {
 	require.Zero(t, count(t, other, `SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()`))
 }
 
-// D3: what keeps a user from migrating comes with its remedy. Who may not migrate can start all the same once another has.
+// D3: migration errors name the remedy. Up succeeds for a user without DDL privileges once another user has migrated.
 func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	owner := openOne(t, dsn)
@@ -193,7 +193,7 @@ func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 	require.ErrorContains(t, migrate.Down(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
 }
 
-// D3: what another tool has made is that tool's to change.
+// D3: Up does not change tables that another tool created.
 func TestD3_TablesOfAnotherTool(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
@@ -202,7 +202,7 @@ func TestD3_TablesOfAnotherTool(t *testing.T) {
 	require.ErrorContains(t, migrate.Up(t.Context(), db, dialect.MySQL), "if another tool created them")
 }
 
-// D3: tables in another database than the connection's own.
+// D3: the tables can be in a database other than the connection's default.
 func TestD3_OtherDatabase(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	var schema string

@@ -31,7 +31,7 @@ func TestD4_ConfigurationFaults(t *testing.T) {
 	require.ErrorContains(t, err, "interpolateParams", "the driver cannot quote in every encoding")
 }
 
-// unguarded opens a pool without this package.
+// unguarded opens a pool without mysqluow.
 func unguarded(t *testing.T, dsn, parameters string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open("mysql", dsn+parameters)
@@ -40,7 +40,7 @@ func unguarded(t *testing.T, dsn, parameters string) *sql.DB {
 	return db
 }
 
-// D4: the start says what a pool of one's own lacks.
+// D4: the startup checks report the problems of a pool that was opened without mysqluow.
 func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	own := openOne(t, dsn)
@@ -63,7 +63,7 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 	require.Equal(t, []string{"deadlocks", "lock wait", "prepared statements"}, checks(work))
 	variable := "transaction_isolation"
 	if count(t, own, `SELECT VERSION() LIKE '%MariaDB%'`) == 1 {
-		variable = "tx_isolation" // the only one before 11.1
+		variable = "tx_isolation" // the only name before MariaDB 11.1
 	}
 	require.NoError(t, check(t, unguarded(t, dsn, "?"+variable+"='READ-COMMITTED'"), dialect.MySQL))
 
@@ -74,8 +74,8 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 	require.ErrorContains(t, at(sql.LevelSerializable), "Serializable")
 }
 
-// deadlock makes two transactions wait for each other, and gives the error of the one that the server has rolled back. The other
-// one has the greater one's locks by then, and is let go.
+// deadlock makes the transaction in ctx the victim of a deadlock and returns its error. The competing
+// transaction is then rolled back.
 func deadlock(t *testing.T, ctx context.Context, work *uow.UnitOfWork, other *sql.DB) error {
 	t.Helper()
 	mine, err := uow.Tx[*sql.Tx](ctx)
@@ -84,7 +84,7 @@ func deadlock(t *testing.T, ctx context.Context, work *uow.UnitOfWork, other *sq
 	require.NoError(t, err)
 	_, err = mine.Exec(`UPDATE locked SET n = n + 1 WHERE id = 1`)
 	require.NoError(t, err)
-	_, err = theirs.Exec(`UPDATE locked FORCE INDEX (PRIMARY) SET n = n + 1 WHERE id >= 2`) // more rows: the server rolls back who has changed less
+	_, err = theirs.Exec(`UPDATE locked FORCE INDEX (PRIMARY) SET n = n + 1 WHERE id >= 2`) // more rows, because the server rolls back the smaller transaction
 	require.NoError(t, err)
 	done := make(chan error, 1)
 	go func() {
@@ -98,8 +98,8 @@ func deadlock(t *testing.T, ctx context.Context, work *uow.UnitOfWork, other *sq
 	return err
 }
 
-// A5: a handler that ignores the error of a deadlock and goes on writing: nothing of it is committed. The server alone would commit
-// each of these statements.
+// A5: if a handler ignores a deadlock error and keeps writing, nothing is committed. Without the guard, the server
+// would autocommit each statement.
 func TestA5_HandlerThatSwallowsADeadlock(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	for name, c := range map[string]struct {
@@ -139,8 +139,8 @@ func TestA5_HandlerThatSwallowsADeadlock(t *testing.T) {
 	}
 }
 
-// A5: whatever way a transaction goes on by after the server has rolled it back, and its commit, is refused. The next one on the same
-// connection works.
+// A5: after the server rolls a transaction back, all further operations on it fail, including the commit. The next
+// transaction on the connection works.
 func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	db, other := openOne(t, dsn), openOne(t, dsn)
@@ -190,7 +190,7 @@ func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 	}
 }
 
-// A statement that was prepared before the deadlock is refused as well; and what a tool asks of rows and connections is answered.
+// A statement that was prepared before the deadlock fails too. The driver wrapper still reports column types.
 func TestPreparedStatementsAndColumns(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	db, other := openOne(t, dsn), openOne(t, dsn)
@@ -223,8 +223,8 @@ func TestPreparedStatementsAndColumns(t *testing.T) {
 	require.NoError(t, rows.Err())
 }
 
-// A19: after a failover a connection may lead to the old primary, which only reads now. The error is the server's, of which nobody's
-// message dies, and the pool does not keep the connection.
+// A19: after a failover, a connection may still point to the old, read-only primary. The error counts as an
+// infrastructure failure, not against the message, and the pool discards the connection.
 func TestA19_ConnectionToAReplicaIsNotKept(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	work := uow.New(uow.SQL(db), dialect.MySQL)

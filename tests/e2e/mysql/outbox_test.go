@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// outboxOf gives an empty outbox, and the unit of work that it works in.
+// outboxOf migrates db and returns a unit of work and an outbox on it.
 func outboxOf(t *testing.T, db *sql.DB, d dialect.Dialect) (*uow.UnitOfWork, *outboxstore.Store) {
 	t.Helper()
 	require.NoError(t, migrate.Up(t.Context(), db, d))
@@ -53,7 +53,7 @@ func TestC1_StagingLeavesLastInsertID(t *testing.T) {
 	}
 }
 
-// C5: two services have inboxes of their own, and one outbox.
+// C5: two services with separate inboxes can share an outbox.
 func TestC5_SharedOutbox(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	_, first := outboxOf(t, db, dialect.MySQL)
@@ -65,7 +65,7 @@ func TestC5_SharedOutbox(t *testing.T) {
 	}
 }
 
-// C7: claims at the same time step over each other's rows as long as there are others.
+// C7: concurrent claims skip each other's locked rows and still fill their batches.
 func TestC7_ClaimsAtTheSameTime(t *testing.T) {
 	db := openPool(t, servicetest.MySQLDSN(t), 8)
 	_, out := outboxOf(t, db, dialect.MySQL)
@@ -85,7 +85,7 @@ func TestC7_ClaimsAtTheSameTime(t *testing.T) {
 	}
 }
 
-// C3, C7: a claim reads about as many rows as it leases, however many are due of each key.
+// C3, C7: the rows that a claim reads depend on its limit, not on the backlog of each key.
 func TestC3_C7_CostOfABacklog(t *testing.T) {
 	backlog := size(20_000, 100_000)
 	for _, keys := range []int{1, 500} {
@@ -105,7 +105,8 @@ func TestC3_C7_CostOfABacklog(t *testing.T) {
 	}
 }
 
-// C7, D6: what programs in other languages may write is published and counted: an empty ordering key, a time long ago.
+// C7, D6: rows with an empty ordering key or a due time in the distant past are counted and claimed. Producers in other
+// languages might write them.
 func TestC7_D6_OddRows(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	_, out := outboxOf(t, db, dialect.MySQL)
@@ -119,7 +120,7 @@ func TestC7_D6_OddRows(t *testing.T) {
 	require.Len(t, rows, 2)
 }
 
-// C11: the numbers of messages that are deleted as soon as they are published go as well.
+// C11: Purge also removes the sequence rows of messages that were deleted right after publishing.
 func TestC11_NumbersArePurged(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	_, out := outboxOf(t, db, dialect.MySQL)

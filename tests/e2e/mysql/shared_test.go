@@ -20,15 +20,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A5, A21: a message that ignores the error of a deadlock takes nothing from those that share its transaction. On a pool that nothing
-// guards, where it would take their work, nobody shares one.
+// A5, A21: a handler that ignores a deadlock error does not lose the work of other messages in its shared transaction.
+// An unguarded pool cannot guarantee this, so it disables sharing.
 func TestA5_A21_NeighboursOfAMessageThatSwallowsADeadlock(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	other := openPool(t, dsn, 3)
 	require.NoError(t, migrate.Up(t.Context(), other, dialect.MySQL))
 	for _, statement := range []string{
 		`CREATE TABLE effects (id VARCHAR(99))`, `CREATE TABLE locked (id INT PRIMARY KEY, n INT)`,
-		`INSERT INTO locked SELECT i, 0 FROM ` + numbers(1000), // more than the messages write, so that these are rolled back
+		`INSERT INTO locked SELECT i, 0 FROM ` + numbers(1000), // more rows than the handlers write, so that their transaction is the victim
 	} {
 		_, err := other.Exec(statement)
 		require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestA5_A21_NeighboursOfAMessageThatSwallowsADeadlock(t *testing.T) {
 	const failed, none = "A message has failed in a transaction that it shared", "WARNING: messages share no transaction, because nothing guards"
 	for name, c := range map[string]struct {
 		db     *sql.DB
-		line   string // that is logged in the end
+		line   string // expected log message
 		shares bool
 	}{
 		"guarded":   {openPool(t, dsn, 8), failed, true},

@@ -18,8 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C5, B7: thousands of messages die at once, and are replayed before the planner has heard of them. Not
-// every one is compared with every other.
+// C5, B7: replaying or discarding many dead messages does not use a quadratic join, even with stale planner statistics.
 func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	const dead = 1000
@@ -46,7 +45,7 @@ func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 	}
 }
 
-// A claim is planned once a connection: to plan it costs as much as to claim some hundred rows.
+// The claim statement is planned once per connection, because planning costs as much as claiming a few hundred rows.
 func TestClaimsArePlannedOnce(t *testing.T) {
 	testutil.NeedsPostgres(t, 14, "counting plans")
 	db, _ := fixture.OpenPostgresDSN(t)
@@ -56,13 +55,13 @@ func TestClaimsArePlannedOnce(t *testing.T) {
 		_, err := s.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Minute})
 		require.NoError(t, err)
 	}
-	var planned []int // each time anew
+	var planned []int // number of executions that were planned individually
 	require.NoError(t, db.Select(&planned, `SELECT custom_plans FROM pg_prepared_statements WHERE statement LIKE '%claimed AS%'`))
 	require.Equal(t, []int{0}, planned)
 }
 
-// C8: a writing transaction stands open in the same database, and holds back the removal of dead
-// entries. Forwarding goes on, and what a claim reads does not grow with what was forwarded since.
+// C8: an open write transaction prevents the removal of dead tuples. Forwarding continues, and the cost of a claim does
+// not grow with the number of forwarded messages.
 func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	store, n := fixture.NewOutbox(db), fixture.Size(10_000, 300_000)
@@ -71,7 +70,7 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	defer func() { _ = open.Rollback() }()
 	_, err = open.Exec(`INSERT INTO effects (consumer, message_id) VALUES ('open', 'open')`)
 	require.NoError(t, err)
-	_, err = db.Exec(`ALTER TABLE outbox_messages SET (autovacuum_enabled = false)`) // it could do nothing here, and its ANALYZE comes when it likes
+	_, err = db.Exec(`ALTER TABLE outbox_messages SET (autovacuum_enabled = false)`) // autovacuum could remove nothing, and would run ANALYZE unpredictably
 	require.NoError(t, err)
 
 	queries, err := dialect.Postgres.Queries("outbox.sql")
@@ -93,12 +92,12 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	for range n / 1000 {
 		pass(1000)
 	}
-	time.Sleep(1100 * time.Millisecond) // longer than the mark lags behind the newest row that was seen
+	time.Sleep(1100 * time.Millisecond) // the mark lags one second behind the newest claimed row
 	pass(1)
 	fixture.RequireForwarded(t, store)
 	_, err = db.Exec(`ANALYZE outbox_messages`)
 	require.NoError(t, err)
-	// What the running forwarder asks for, most of the time, and what it asks for once a second.
+	// Compare the forwarder's usual claim, which starts at the mark, with the full claim that it runs once a second.
 	mark := source.newest.Load() - time.Second.Microseconds()
 	near := fixture.Explain(t, db, queries["claim_marked"], "o", "r", 60_000_000, 200, 50, "", 1000, mark, false, 16<<20, math.MinInt64).Buffers
 	full := fixture.Explain(t, db, queries["claim_marked"], "o", "r", 60_000_000, 200, 50, "", 1000, int64(-1)<<56, true, 16<<20, math.MinInt64).Buffers

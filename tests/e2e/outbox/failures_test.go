@@ -22,12 +22,12 @@ import (
 
 var errBroker = errors.New("the broker says no")
 
-// C6: the broker is down under load. No rejections are spent, the store is not asked over and over,
-// and everything is published in the order of its key once the broker is back.
+// C6: a broker outage under load counts no rejections and causes no busy polling of the store. After the outage, all
+// messages are published in order per key.
 func TestC6_OutageUnderLoad(t *testing.T) {
 	t.Parallel()
 	const perKey = 20
-	pauses := fixture.Size(12, 8) // of at most 30 s: about two minutes
+	pauses := fixture.Size(12, 8) // about two minutes in a full run, at up to 30 s each
 	for name, failure := range map[string]error{"typed": outboxstore.Unavailable(errBroker), "unclassified": errBroker} {
 		t.Run(name, func(t *testing.T) {
 			db, _ := fixture.OpenPostgresDSN(t)
@@ -46,10 +46,10 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 				Poll: 50 * time.Millisecond, MaxPause: time.Duration(fixture.Size(200, 30_000)) * time.Millisecond, MaxRejections: 1, Logger: log,
 			})
 			appendEntries(t, store, []string{"warm"}, 10)
-			fixture.RequireForwarded(t, store) // a success that the forwarder has yet to hear of would tell it that the broker is up
+			fixture.RequireForwarded(t, store) // a late success would tell the forwarder that the broker is up
 
 			down.Store(true)
-			for n := range perKey { // the load goes on, half of it before the forwarder has noticed
+			for n := range perKey { // the second half is enqueued after the forwarder detects the outage
 				if n == perKey/2 {
 					require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") > 0 }, fixture.Timeout, time.Millisecond)
 				}
@@ -63,10 +63,10 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 			begun := log.Count("error", "event=outbox_broker_unavailable")
 			before, tries := source.calls.Load(), attempts.Load()
 			require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") >= begun+pauses }, time.Duration(fixture.Size(3, 20))*fixture.Timeout, time.Millisecond)
-			// Of each probe: one claim that finds rows, one that does not, a write-back; and the
-			// renewals, of which there is one in 15 s.
+			// Each probe makes three store calls: a claim that finds rows, an empty claim and a status update. Lease
+			// renewals add one call every 15 s.
 			calls, tried := source.calls.Load()-before, attempts.Load()-tries
-			passed := log.Count("error", "event=outbox_broker_unavailable") - begun // more, if this goroutine came late
+			passed := log.Count("error", "event=outbox_broker_unavailable") - begun // can exceed pauses if this goroutine was delayed
 			t.Logf("%d calls of the store and %d publications in %d pauses", calls, tried, passed)
 			require.LessOrEqual(t, calls, int64(6*(passed+2)), "the store is asked over and over")
 			require.LessOrEqual(t, tried, int64(20*(passed+2)), "the broker is asked over and over")
@@ -90,16 +90,17 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 	}
 }
 
-// withKey drops what is of no ordering key that is looked at.
+// withKey returns only the IDs that start with "key-".
 func withKey(sights []string) []string {
 	return slices.DeleteFunc(sights, func(id string) bool { return !strings.HasPrefix(id, "key-") })
 }
 
-// counting counts what a forwarder asks of its store.
+// counting counts a forwarder's calls to its store.
 type counting struct {
 	outboxstore.Source
 	calls atomic.Int64
-	// back ends down between two probes: a row that fails beside one that is published has failed by itself.
+	// back makes the next claim clear down. If the outage ended in the middle of a probe, a failure next to a success
+	// would count as a rejection.
 	back atomic.Bool
 	down *atomic.Bool
 }
@@ -132,9 +133,8 @@ func (c *counting) Reject(ctx context.Context, r []outboxstore.Rejection) (int, 
 	return c.Source.Reject(ctx, r)
 }
 
-// C5, C6: one message that the publisher always refuses at the head of a key, and one without a
-// key, among many. The others are forwarded; the two end dead, with the error, and requeue
-// publishes them.
+// C5, C6: the publisher always rejects two messages: the first of an ordering key, and one without a key. All others
+// are forwarded. The two become dead with their error, and are published after a requeue.
 func TestC5_C6_PoisonAmongMany(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
@@ -160,7 +160,7 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 				MinRetry: 50 * time.Millisecond, MaxRetry: 200 * time.Millisecond, Poll: 50 * time.Millisecond, MaxPause: 100 * time.Millisecond,
 				MaxRejections: 5,
 			})
-			// An unclassified failure is judged by what is published beside it: something always comes.
+			// Keep adding messages, because an unclassified error counts as a rejection only if other messages succeed.
 			more := 0
 			require.Eventually(t, func() bool {
 				stats, err := store.Stats(t.Context())
@@ -196,7 +196,7 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 			fixture.RequireForwarded(t, store)
 			sights := broker.IDs()
 			require.ElementsMatch(t, poison, sights[len(sights)-2:])
-			// The rest of the key went on, in order, without its head.
+			// The other keys were published in order, without duplicates.
 			rest := slices.DeleteFunc(withKey(sights), func(id string) bool { return strings.HasPrefix(id, keys[7]) })
 			require.Empty(t, requireOrder(t, rest, slices.Delete(slices.Clone(keys), 7, 8), perKey))
 		})

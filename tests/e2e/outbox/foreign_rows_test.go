@@ -15,11 +15,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C5, D6: other programs write outbox rows, and fill the columns in their own ways. Whatever one holds, the messages of
-// everybody else go out, before and after it and in its key, and the tools show what there is.
+// C5, D6: other programs may write unusual values to outbox rows. Such a row must not block other
+// messages, or break List and Stats.
 func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 	t.Parallel()
-	const never = "never" // it is due after the end of time
+	const never = "never" // stands for due_at values that never become due
 	values := map[string]map[string][]string{
 		"postgres": {
 			"occurred_at":  {`'-infinity'`, `'infinity'`, `'294276-12-31'`, `'4713-01-01 BC'`, `'0001-01-01'`},
@@ -59,7 +59,7 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 					keys := []string{"NULL", "'key'"}
 					for _, key := range keys[:fixture.Size(1, 2)] {
 						n++
-						if fixture.Size(1, 2) == 1 { // in turn
+						if fixture.Size(1, 2) == 1 { // a quick run alternates between the keys
 							key = keys[n%2]
 						}
 						foreign := fmt.Sprint("foreign-", n)
@@ -108,7 +108,8 @@ func insertForeign(t *testing.T, db *sqlx.DB, d dialect.Dialect, id, column, val
 	require.NoError(t, err, "%s = %s", column, value)
 }
 
-// C5, C7: on SQLite a time may be a text, which sorts behind every number: such a row has its turn although others come.
+// C5, C7: on SQLite, a due time may be stored as text, which sorts after all numbers. Newer rows must
+// not starve such a row.
 func TestC5_C7_DatedRowAmongOthers(t *testing.T) {
 	db := fixture.OpenSQLite(t)
 	store := outboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-// appendEntries appends rows 0 to perKey-1 of each key, in turns.
+// appendEntries appends rows 0 to perKey-1 for each key, interleaving the keys.
 func appendEntries(t testing.TB, store *outboxstore.Store, keys []string, perKey int) {
 	t.Helper()
 	var batch []outboxstore.Envelope
@@ -36,8 +36,8 @@ func orderingKeys(n int) []string {
 	return keys
 }
 
-// requireOrder checks that each key's rows were first seen in the order in which they were
-// appended, and gives how many messages were seen more than once.
+// requireOrder checks that each key's messages were first seen in the order in which they were appended. It returns the
+// IDs of repeated messages.
 func requireOrder(t *testing.T, sights []string, keys []string, perKey int) (repeated []string) {
 	t.Helper()
 	next := make(map[string]int, len(keys))

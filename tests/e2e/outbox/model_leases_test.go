@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// some draws leases, current and stale ones, and says which are current.
+// some draws a mix of current and stale leases. It also returns the rows of the current leases.
 func (m *model) some(t *rapid.T) (leases []outboxstore.Lease, current []*modelRow) {
 	if len(m.leases) == 0 {
 		t.Skip("nothing was claimed")
@@ -30,7 +30,7 @@ func (m *model) some(t *rapid.T) (leases []outboxstore.Lease, current []*modelRo
 	return leases, current
 }
 
-// requireChanged checks what a write-back answered.
+// requireChanged checks that an update changed the current leases and reported the others as lost.
 func requireChanged(t *rapid.T, leases []outboxstore.Lease, current []*modelRow, n int, err error) {
 	require.Equal(t, len(current), n)
 	if n == len(leases) {
@@ -103,7 +103,7 @@ func (m *model) renew(t *rapid.T) {
 	}
 }
 
-// expire is the crash of all forwarders, and their leases' end.
+// expire expires all leases, as if every forwarder had crashed.
 func (m *model) expire(t *rapid.T) {
 	m.sql(t, "UPDATE %s SET lease_until = %p WHERE state = 'leased'")
 	for _, row := range m.rows {
@@ -111,7 +111,7 @@ func (m *model) expire(t *rapid.T) {
 	}
 }
 
-// pass lets time go by until everything is due.
+// pass makes all pending rows due.
 func (m *model) pass(t *rapid.T) {
 	m.sql(t, "UPDATE %s SET due_at = %p WHERE state = 'pending' AND seq > 0")
 	for _, row := range m.rows {
@@ -119,7 +119,7 @@ func (m *model) pass(t *rapid.T) {
 	}
 }
 
-// pick draws numbers of rows in any state, and says which of them are dead.
+// pick draws the sequence numbers of rows in any state. It also returns the dead rows among them.
 func (m *model) pick(t *rapid.T) (seqs []int64, dead []*modelRow) {
 	if len(m.rows) == 0 {
 		t.Skip("there is nothing")
@@ -189,7 +189,7 @@ func (m *model) find(t *rapid.T) {
 	}
 }
 
-// requeued checks that the rows went behind all others, in their old order.
+// requeued checks that the rows moved to the end of the queue in their original order.
 func (m *model) requeued(t *rapid.T, dead []*modelRow) {
 	slices.SortFunc(dead, func(a, b *modelRow) int { return cmp.Compare(a.seq, b.seq) })
 	last := m.newest()
@@ -212,7 +212,7 @@ func (m *model) discard(t *rapid.T) {
 	}
 }
 
-// purge deletes rows whose retention is over, and no others.
+// purge checks that Purge deletes exactly the rows whose retention has expired.
 func (m *model) purge(t *rapid.T) {
 	state := rapid.SampledFrom([]outboxstore.State{outboxstore.Forwarded, outboxstore.Dead}).Draw(t, "state")
 	policy := outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour, Chunk: 100}
@@ -228,9 +228,9 @@ func (m *model) purge(t *rapid.T) {
 	require.Zero(t, n)
 }
 
-// exit leads every row out: what is delayed, held, waiting or dead is published in the end.
+// exit drains the outbox, to check that every delayed, leased, pending or dead row can still be forwarded.
 func (m *model) exit(t *rapid.T) {
-	for range 3 * 61 { // more claims than rows, by one each
+	for range 3 * 61 { // enough rounds even if each claim returns one row
 		m.expire(t)
 		m.pass(t)
 		if dead := slices.DeleteFunc(m.ordered(), func(r *modelRow) bool { return r.state != outboxstore.Dead }); len(dead) > 0 {

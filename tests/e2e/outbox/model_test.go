@@ -25,8 +25,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C3, C4, C7, D1: whatever happens to the rows in whatever order, a model says what the store must
-// answer. No row is lost, none is handed out outside its promises, every state has an exit.
+// C3, C4, C7, D1: the store matches a model under random sequences of operations. No row is lost, claimed in violation
+// of a guarantee, or stuck in any state.
 func TestC3_C4_C7_D1_StateMachine(t *testing.T) {
 	t.Parallel()
 	require.NoError(t, flag.Set("rapid.steps", fmt.Sprint(fixture.Size(40, 100))))
@@ -80,10 +80,10 @@ type model struct {
 	store *outboxstore.Store
 	db    *sqlx.DB
 	table string
-	past  string // a time in SQL, more than an hour ago
+	past  string // SQL expression for a time more than an hour ago
 
 	rows   map[string]*modelRow // by message id
-	leases []outboxstore.Lease  // all that were ever handed out
+	leases []outboxstore.Lease  // every lease issued so far
 }
 
 var modelTopics = []string{"orders", "orders.eu", "Orders", "mail", "orders"}
@@ -109,8 +109,8 @@ type modelRow struct {
 	payload             message.Payload
 	seq                 int64
 	state               outboxstore.State
-	due                 bool // of a pending row
-	expired             bool // of a leased row
+	due                 bool // for pending rows
+	expired             bool // for leased rows
 	receipt, lastError  string
 	attempt, rejections int
 }
@@ -139,7 +139,7 @@ func (m *model) crowd(t *rapid.T) {
 		INSERT INTO %s (seq, topic, message_id, ordering_key, payload, metadata, due_at) SELECT -i, 'orders', 'c' || i, 'c' || i, '', '{}', `+never+` FROM n`)
 }
 
-// ordered gives the rows by number.
+// ordered returns the rows sorted by sequence number.
 func (m *model) ordered() []*modelRow {
 	return slices.SortedFunc(maps.Values(m.rows), func(a, b *modelRow) int { return cmp.Compare(a.seq, b.seq) })
 }
@@ -190,7 +190,7 @@ func (m *model) append(t *rapid.T) {
 	}
 }
 
-// newest is the highest number in the table.
+// newest returns the highest sequence number in the table.
 func (m *model) newest() (seq int64) {
 	for _, row := range m.rows {
 		seq = max(seq, row.seq)
@@ -210,7 +210,7 @@ func (m *model) rollback(t *rapid.T) {
 func (m *model) claim(t *rapid.T) {
 	limit, perKey := rapid.IntRange(1, 12).Draw(t, "limit"), rapid.IntRange(1, 5).Draw(t, "per key")
 	store, whole := m.store, rapid.Bool().Draw(t, "another process")
-	if whole { // it has seen nothing yet and so looks at everything
+	if whole { // a new store has no mark yet, so it considers all rows
 		store = outboxstore.New(m.work)
 	}
 	m.take(t, store, limit, perKey, whole, modelFilters[max(0, rapid.IntRange(-2, len(modelFilters)-1).Draw(t, "filter"))])
@@ -221,8 +221,7 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 	claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: limit, PerKey: min(perKey, limit), Lease: time.Hour})
 	require.NoError(t, err)
 
-	// What may be handed out: free rows without a key, and of each key the free rows before the
-	// first one that is not.
+	// A free row is claimable if it has no key, or if all earlier unfinished rows of its key are free too.
 	may, lanes := map[int64]*modelRow{}, map[string][]int64{}
 	closed := map[string]bool{}
 	for _, row := range m.ordered() {

@@ -22,16 +22,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A forwarder's process is this test's binary, run again with these variables set.
+// These environment variables turn the test binary into a forwarder process.
 const (
 	processDSN    = "WATERMILL_INBOX_TEST_FORWARDER_DSN"
 	processOwner  = "WATERMILL_INBOX_TEST_FORWARDER_OWNER"
 	processBroker = "WATERMILL_INBOX_TEST_FORWARDER_BROKER"
 )
 
-// C7, C5, C4: two processes forward rows of many ordering keys while one of them is killed again and
-// again. Per key the first sight of each message is in the order of appending, nothing is lost,
-// and what is seen twice was in flight in a process that was killed.
+// C7, C5, C4: two processes forward messages with many ordering keys and are killed in turn. No message is lost, and
+// first deliveries are in order per key. Only messages that were in flight in a killed process are duplicated.
 func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 	t.Parallel()
 	if os.Getenv(processDSN) != "" {
@@ -52,10 +51,10 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 	}
 	launch(0)
 	launch(1)
-	inFlight := map[string]map[string]bool{} // of a process that was killed
+	inFlight := map[string]map[string]bool{} // leased message IDs by killed process
 	all := len(keys) * perKey
 	for n := 0; broker.distinct() < all; n++ {
-		// A second later, or a fifth of the messages where that comes first, as soon as the process has begun.
+		// Kill the process once it has connected, after one second or a fifth of the messages, whichever comes first.
 		second, fifth := time.Now().Add(time.Second), broker.distinct()+all/5
 		victim := processes[n%2]
 		require.Eventually(t, func() bool {
@@ -69,7 +68,7 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 	for _, p := range processes {
 		p.stop(t)
 	}
-	// What the last ones that were killed had is taken over by one more.
+	// A final process takes over any rows that the killed processes left.
 	launch(0)
 	fixture.RequireForwarded(t, store)
 	processes[0].stop(t)
@@ -90,8 +89,8 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 	require.NotEmpty(t, inFlight, "no process was killed with messages in flight")
 }
 
-// takeRowsOf ends the leases of a process that is gone, and gives the rows. Its connections may have outlived it
-// for a moment, and with them a statement or a message that it had sent: those end first.
+// takeRowsOf expires the leases of a killed process and returns their message IDs. It first waits for the process's
+// connections to close, because a statement or message may still be in transit.
 func takeRowsOf(t *testing.T, db *sqlx.DB, broker *tcpBroker, owner string) map[string]bool {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -108,8 +107,8 @@ func takeRowsOf(t *testing.T, db *sqlx.DB, broker *tcpBroker, owner string) map[
 	return rows
 }
 
-// process is a forwarder in a process of its own. It ends when its standard input does, so that
-// none outlives the test.
+// process is a forwarder in a separate process. It exits when its standard input is closed, so it
+// cannot outlive the test.
 type process struct {
 	owner string
 	cmd   *exec.Cmd
@@ -142,7 +141,7 @@ func (p *process) stop(t *testing.T) {
 	require.NoError(t, p.cmd.Wait(), "%s", p.out)
 }
 
-// forwarderProcess is the main program of such a process.
+// forwarderProcess is the main function of a forwarder process.
 func forwarderProcess(t *testing.T) {
 	owner := os.Getenv(processOwner)
 	db := fixture.OpenPlain(t, fixture.WithParameter(t, os.Getenv(processDSN), "application_name", owner))
@@ -160,7 +159,8 @@ func forwarderProcess(t *testing.T) {
 	require.NoError(t, publisher.Close())
 }
 
-// tcpBroker is the receiver of both processes: a line in, a line out. The first one names the process.
+// tcpBroker is a fake broker that acknowledges each line that it receives. The first line on a
+// connection names the process.
 type tcpBroker struct {
 	listener net.Listener
 	wait     sync.WaitGroup
@@ -217,7 +217,8 @@ func (b *tcpBroker) link(owner string, n int) {
 	b.open[owner] += n
 }
 
-// links is how many connections a process has. What it has sent on others is seen.
+// links returns the number of open connections of a process. All messages from its closed connections
+// have been recorded.
 func (b *tcpBroker) links(owner string) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()

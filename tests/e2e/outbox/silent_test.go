@@ -19,8 +19,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// C10, D5: a forwarder that is told to end returns a moment after its drain, although the database has gone silent
-// and no outcome can be written.
+// C10, D5: a canceled forwarder returns shortly after DrainTimeout, even if the database is
+// unresponsive and results cannot be recorded.
 func TestC10_D5_ForwarderEndsOverASilentDatabase(t *testing.T) {
 	t.Parallel()
 	_, direct := fixture.OpenPostgresDSN(t)
@@ -58,7 +58,7 @@ func TestC10_D5_ForwarderEndsOverASilentDatabase(t *testing.T) {
 	case err := <-ended:
 		require.ErrorContains(t, err, "the database did not respond")
 		require.NotErrorIs(t, err, context.Canceled, "a router takes that for a good end")
-	case <-time.After(30 * time.Second): // twice 10 s for each kind of outcome otherwise
+	case <-time.After(30 * time.Second): // without the drain limit, each kind of result would wait twice for 10 s
 		t.Error("the forwarder waits for the database")
 		proxy.Cut()
 		require.Error(t, <-ended)

@@ -19,15 +19,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// C8, beside Watermill's own forwarder over watermill-sql: while a writing transaction stands open
-// in the same database, ours forwards what is committed after it began; Watermill's, which reads up
-// to the oldest open transaction, forwards nothing until that one ends.
+// C8: the forwarder publishes new messages while an older write transaction is open. By contrast, Watermill's forwarder
+// on watermill-sql reads only up to the oldest open transaction, so it stalls until that transaction ends.
 func TestC8_BesideWatermillsForwarder(t *testing.T) {
 	db := fixture.NewForWatermillSQL(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := make(chan error, 2)
 
-	// Watermill's, as its documentation sets it up.
+	// Set up Watermill's forwarder as its documentation describes.
 	source, err := wmsql.NewSubscriber(db.DB, wmsql.SubscriberConfig{
 		SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}, OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{},
 		InitializeSchema: true, PollInterval: 10 * time.Millisecond,
@@ -82,7 +81,7 @@ func TestC8_BesideWatermillsForwarder(t *testing.T) {
 	require.Equal(t, "during", next(stock))
 
 	cancel()
-	require.NoError(t, theirs.Close()) // and with it source
+	require.NoError(t, theirs.Close()) // also closes source
 	for range 2 {
 		require.NoError(t, <-stopped)
 	}

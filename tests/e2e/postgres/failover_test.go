@@ -26,19 +26,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// name is what a service knows of its database: an address that leads to one server now and to another one later.
-// Connections stay with the server that they were made to.
+// name is a proxy that acts like a database's DNS name. Its target can change, but existing
+// connections stay with their server.
 type name struct {
 	listener net.Listener
 	target   atomic.Value
-	reached  atomic.Int64 // connections that were made
+	reached  atomic.Int64 // number of connections made
 	wait     sync.WaitGroup
-	watch    io.Writer // is given what clients send before the server is
+	watch    io.Writer // receives client data before the server does
 	mu       sync.Mutex
 	open     []net.Conn
 }
 
-// newName returns the DSN that leads to target by the name.
+// newName starts a proxy for dsn and returns it with a DSN that connects through it.
 func newName(t *testing.T, dsn string, watch ...io.Writer) (*name, string) {
 	u, err := url.Parse(dsn)
 	require.NoError(t, err)
@@ -93,7 +93,7 @@ func (n *name) accept() {
 	}
 }
 
-// openMortal is openPlain for a server that is killed: closing connections to it may fail.
+// openMortal is like fixture.OpenPlain, but ignores errors from Close, because the server may have been killed.
 func openMortal(t *testing.T, dsn string) *sqlx.DB {
 	db, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)
@@ -101,11 +101,11 @@ func openMortal(t *testing.T, dsn string) *sqlx.DB {
 	return db
 }
 
-// pair are two servers, one of which follows the other.
+// pair is a primary server and its standby.
 type pair struct {
 	t                *testing.T
 	primary, standby *services.Server
-	data             map[*services.Server]string // its directory
+	data             map[*services.Server]string // data directories
 }
 
 func newPair(t *testing.T) *pair {
@@ -119,7 +119,7 @@ func newPair(t *testing.T) *pair {
 	return p
 }
 
-// follow makes the standby anew from the primary, which answers no commit from then on that the standby has not got.
+// follow rebuilds the standby from the primary and enables synchronous replication.
 func (p *pair) follow() {
 	p.t.Helper()
 	require.NoError(p.t, p.standby.Kill())
@@ -133,14 +133,14 @@ func (p *pair) follow() {
 	p.set(p.primary, `ALTER SYSTEM SET synchronous_standby_names = '*'`)
 }
 
-// fail ends the primary as a crash does. The other one takes over.
+// fail kills the primary and promotes the standby.
 func (p *pair) fail() {
 	p.t.Helper()
 	require.NoError(p.t, p.primary.Kill())
 	_, err := p.standby.Ctl(p.t.Context(), "promote")
 	require.NoError(p.t, err)
 	p.primary, p.standby = p.standby, p.primary
-	p.set(p.primary, `ALTER SYSTEM RESET synchronous_standby_names`) // which came with the copy
+	p.set(p.primary, `ALTER SYSTEM RESET synchronous_standby_names`) // inherited from the base backup
 }
 
 func (p *pair) set(s *services.Server, statement string) {
@@ -152,20 +152,20 @@ func (p *pair) set(s *services.Server, statement string) {
 	require.NoError(p.t, err)
 }
 
-// A19, C6: the primary crashes, its standby takes over, and for a while the name still leads to the old primary, which
-// is a standby now. Connections to that one stay healthy, and cannot write. Every service goes on by itself once the name
-// leads to the new primary.
+// A19, C6: the primary crashes and its standby is promoted. For a while, the name still points to the
+// old primary, whose connections are healthy but read-only. Every service recovers automatically once
+// the name points to the new primary.
 func TestA19_C6_FailoverToAStandby(t *testing.T) {
 	t.Parallel()
 	servers := newPair(t)
 	fixture.Prepare(t, openMortal(t, servers.primary.URL), dialect.Postgres)
 	ways := []fixture.Driver{fixture.PQPrepared, fixture.PgxStdlib, fixture.PgxNative}
-	failovers := fixture.Size(1, 2) // the second leads back
+	failovers := fixture.Size(1, 2) // the second returns to the original primary
 	messages := 300 * (failovers + 1)
 	var released atomic.Int64 // messages that may be handled
 	released.Store(300)
 	var names []*name
-	broker := &fake.Publisher{} // of all three, who share the outbox
+	broker := &fake.Publisher{} // one broker, because the three services share the outbox
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -203,12 +203,12 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 	for n := 1; n <= failovers; n++ {
 		db := openMortal(t, servers.primary.URL)
 		for _, way := range ways {
-			fixture.AwaitEffects(t, db, way.Name, 300*n-100) // the rest is under way
+			fixture.AwaitEffects(t, db, way.Name, 300*n-100) // the rest may still be in flight
 		}
 		released.Add(300)
 		servers.fail()
 		servers.follow()
-		for _, service := range names { // which still lead to the old primary
+		for _, service := range names { // wait for each service to reconnect to the old primary
 			before := service.reached.Load()
 			require.Eventually(t, func() bool { return service.reached.Load() > before }, fixture.Timeout, time.Millisecond)
 		}
@@ -237,8 +237,8 @@ func distinct(ids []string) int {
 	return len(seen)
 }
 
-// A19: a write in a transaction that was asked for as one that only reads is its caller's mistake: the others keep their
-// connections.
+// A19: a write in an explicitly read-only transaction is the caller's bug, not a failover, so the
+// pool keeps its connections.
 func TestA19_WriteInAReadOnlyTransaction(t *testing.T) {
 	_, dsn := fixture.OpenPostgresDSN(t)
 	for _, a := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative} {

@@ -26,15 +26,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// throughPooler opens a database with the library's tables behind a PgBouncer in transaction mode,
-// which has half as many connections to the server as the test has to it.
+// throughPooler opens a migrated database behind PgBouncer in transaction mode. There are twice as many client
+// connections as server connections.
 func throughPooler(t *testing.T, way fixture.Driver) (direct *sqlx.DB, db fixture.Pool) {
 	address, through := servicetest.PgBouncerDSN(t)
 	direct = fixture.OpenPostgres(t, fixture.WithParameter(t, address, "application_name", "direct"))
 	return direct, way.Open(t, through, 16)
 }
 
-// requireShared checks that the pooler has given its connections to whoever came.
+// requireShared checks that the pooler shared its server connections among the clients.
 func requireShared(t *testing.T, direct *sqlx.DB) {
 	var servers int
 	require.NoError(t, direct.Get(&servers, `SELECT count(*) FROM pg_stat_activity
@@ -43,8 +43,8 @@ func requireShared(t *testing.T, direct *sqlx.DB) {
 	require.LessOrEqual(t, servers, 8)
 }
 
-// D8: producer, outbox, forwarder, inbox and handlers, every message delivered twice, all of it
-// through the pooler.
+// D8: the producer, outbox, forwarder, inbox and handlers all work through the pooler. Every message
+// is delivered twice.
 func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 	t.Parallel()
 	const messages = 200
@@ -94,7 +94,7 @@ func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 	}
 }
 
-// D8: the same message many times at once, handlers that fail, and look-ups outside of transactions.
+// D8: concurrent duplicates, failing handlers and lookups outside transactions all work through the pooler.
 func TestD8_PgBouncerKeepsRacesApart(t *testing.T) {
 	const messages, copies, inParallel = 200, 3, 8
 	for _, way := range fixture.PoolerDrivers {
@@ -133,7 +133,7 @@ func TestD8_PgBouncerKeepsRacesApart(t *testing.T) {
 	}
 }
 
-// D3, D8: migrations hold no lock of a session.
+// D3, D8: migrations take no session-level lock.
 func TestD3_D8_MigrationsThroughPgBouncer(t *testing.T) {
 	_, through := servicetest.PgBouncerDSN(t)
 	admin := fixture.OpenPlain(t, fixture.WithParameter(t, through, "binary_parameters", "yes"))
@@ -145,13 +145,13 @@ func TestD3_D8_MigrationsThroughPgBouncer(t *testing.T) {
 	require.NoError(t, outboxstore.New(db.Work).Check(t.Context()))
 }
 
-// openPrepared opens a unit of work on lib/pq as one does without a pooler.
+// openPrepared opens a unit of work on lib/pq with prepared statements, the usual setup without a pooler.
 func openPrepared(t *testing.T, dsn string) *uow.UnitOfWork {
 	return fixture.PQPrepared.Open(t, dsn, 3).Work
 }
 
-// D8: a pooler that lets one client run the prepared statements of another is refused at the start, with the remedy.
-// One that gives each client a server of its own is not, nor is a server without a pooler.
+// D8: startup fails and names the remedy if a pooler shares prepared statements between clients. Session mode and
+// direct connections pass this check.
 func TestD8_PreparedStatementsBehindAPooler(t *testing.T) {
 	address, through := servicetest.PgBouncerDSN(t)
 	direct := fixture.OpenPostgres(t, address)
@@ -174,8 +174,9 @@ func TestD8_PreparedStatementsBehindAPooler(t *testing.T) {
 	require.NoError(t, direct.Ping())
 }
 
-// C4, D8: two clients that were never checked at the start share the servers of a pooler. Each prepares its statement
-// on another server, under the same number; then the second comes to the first one's server.
+// C4, D8: two clients behind a pooler skip the startup check. They prepare different statements with
+// the same name on different server connections. The second client must not run the first client's
+// statement when it gets that connection.
 func TestC4_D8_StatementsAreNotMixedUpByAPooler(t *testing.T) {
 	address, through := servicetest.PgBouncerDSN(t)
 	direct := fixture.OpenPostgres(t, address)
@@ -192,7 +193,7 @@ func TestC4_D8_StatementsAreNotMixedUpByAPooler(t *testing.T) {
 	for range 4 {
 		run(first, "first")
 	}
-	holder, err := fixture.OpenPlain(t, through).Begin() // takes the server that was used last
+	holder, err := fixture.OpenPlain(t, through).Begin() // occupies the most recently used server connection
 	require.NoError(t, err)
 	_, err = holder.Exec(`SELECT 1`)
 	require.NoError(t, err)
@@ -204,7 +205,7 @@ func TestC4_D8_StatementsAreNotMixedUpByAPooler(t *testing.T) {
 	require.Equal(t, []int{4, 5}, []int{fixture.Effects(t, direct, "first"), fixture.Effects(t, direct, "second")}, "lost=1: another client's statement was run")
 }
 
-// hold keeps back whatever contains a text, until it is let go.
+// hold is a writer that blocks writes containing text until free is closed.
 type hold struct {
 	text string
 	held chan struct{}
@@ -220,7 +221,7 @@ func (h *hold) Write(sent []byte) (int, error) {
 	return len(sent), nil
 }
 
-// D8: nobody who has a deadline waits for the look at what stands before the server.
+// D8: pooler detection does not block a caller that has a deadline.
 func TestD8_LookAtThePoolerKeepsNobodyWaiting(t *testing.T) {
 	direct, dsn := fixture.OpenPostgresDSN(t)
 	look := &hold{text: "pg_prepared_statements", held: make(chan struct{}), free: make(chan struct{})}
@@ -242,7 +243,7 @@ func TestD8_LookAtThePoolerKeepsNobodyWaiting(t *testing.T) {
 	stage()
 }
 
-// D8: what an application has set up in its session stays, also in a pool of one connection.
+// D8: pooler detection preserves the application's session state, even in a pool of one connection.
 func TestD8_LookAtThePoolerLeavesTheSession(t *testing.T) {
 	_, dsn := fixture.OpenPostgresDSN(t)
 	for name, c := range map[string]struct{ set, show, want string }{

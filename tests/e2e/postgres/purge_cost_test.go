@@ -14,7 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A18: after weeks of purge and refill, when young rows lie in the room of old ones, a purge reads what it deletes.
+// A18: a purge reads only the rows that it deletes, even after many cycles in which new rows have
+// reused the space of old ones.
 func TestA18_PurgeReadsWhatItDeletes(t *testing.T) {
 	testutil.Extended(t)
 	db, _ := fixture.OpenPostgresDSN(t)
@@ -46,7 +47,7 @@ func TestA18_PurgeReadsWhatItDeletes(t *testing.T) {
 
 	exec(`UPDATE inbox_messages SET recorded_at = recorded_at - interval '2 days'`)
 	exec(`VACUUM ANALYZE inbox_messages`)
-	for deleted := int64(chunk); deleted == chunk; deleted = purge() { // most rows are old, and nobody sweeps in between
+	for deleted := int64(chunk); deleted == chunk; deleted = purge() { // most rows have expired, and no vacuum runs between purges
 		plan := purgePlan(t, db, 3*day, chunk)
 		require.Empty(t, plan.Sequential)
 		require.LessOrEqual(t, plan.Rows, 2.*chunk, "to find them, and to delete them")

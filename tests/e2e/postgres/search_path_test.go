@@ -28,8 +28,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
 )
 
-// openTenants opens a database with the library's tables and with the schemas of two tenants: "Acme" has the tables as
-// well, as one set of migrations makes them, and bolt has none.
+// openTenants opens a migrated database with two tenant schemas. "Acme" also has the library's
+// tables, and bolt is empty.
 func openTenants(t *testing.T) (db *sqlx.DB, dsn string) {
 	db, dsn = fixture.OpenPostgresDSN(t)
 	_, err := db.Exec(`CREATE SCHEMA bolt; CREATE SCHEMA acme`)
@@ -48,8 +48,8 @@ func choose(ctx context.Context, work *uow.UnitOfWork, schema string) error {
 	return err
 }
 
-// A10, C1: a handler that chooses its tenant's schema in the transaction chooses no other inbox and outbox: what it returns
-// and publishes is forwarded, and its message is known when it comes again.
+// A10, C1: a handler that sets search_path to its tenant's schema still uses the original inbox and outbox. Its output
+// is forwarded, and redeliveries are recognized.
 func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
@@ -110,7 +110,7 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 	}
 }
 
-// A16: a pool may give each tenant's work a connection with a path of its own. That one decides.
+// A16: if the pool sets search_path on each connection for a tenant, that path selects the tables.
 func TestA16_SearchPathOfAConnection(t *testing.T) {
 	admin, dsn := openTenants(t)
 	type tenantKey struct{}
@@ -140,7 +140,7 @@ func TestA16_SearchPathOfAConnection(t *testing.T) {
 	}
 }
 
-// C1: a transaction of one's own keeps to the tables that it has found before the path is set.
+// C1: in an application's transaction, KeepTables pins the tables against later changes of search_path.
 func TestC1_TablesAreKeptInATransactionOfOnesOwn(t *testing.T) {
 	admin, _ := openTenants(t)
 	work := uow.New(uow.SQLX(admin), dialect.Postgres)
@@ -163,7 +163,8 @@ func TestC1_TablesAreKeptInATransactionOfOnesOwn(t *testing.T) {
 	require.NoError(t, work.KeepTables(t.Context(), ""), "without a transaction there is nothing to do")
 }
 
-// C1: a handler may send by its tenant's outbox: in a process that forwards another one it has to say so.
+// C1: a handler can publish through its tenant's outbox. If the process forwards another outbox, the
+// handler must call KeepTables first.
 func TestC1_OutboxOfATenant(t *testing.T) {
 	for _, forwards := range []bool{false, true} {
 		t.Run(fmt.Sprint("forwards=", forwards), func(t *testing.T) {
@@ -197,7 +198,8 @@ func TestC1_OutboxOfATenant(t *testing.T) {
 	}
 }
 
-// A10, C1: a transport may deliver several messages in one transaction, in which the path stays as a handler has set it.
+// A10, C1: a transport may deliver several messages in one transaction, so a handler's search_path carries over. Later
+// messages still use the original tables.
 func TestA10_C1_SearchPathInATransportsTransaction(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, admin *sqlx.DB, dsn string) (work *uow.UnitOfWork, tx any, commit func() error){
 		"database/sql": func(t *testing.T, admin *sqlx.DB, _ string) (*uow.UnitOfWork, any, func() error) {
@@ -237,7 +239,7 @@ func TestA10_C1_SearchPathInATransportsTransaction(t *testing.T) {
 	}
 }
 
-// A16: a pool may have any number of paths, and the tables may be moved within them.
+// A16: a pool can use any number of different search paths.
 func TestA16_ManySearchPaths(t *testing.T) {
 	admin, _ := openTenants(t)
 	admin.SetMaxOpenConns(1)
@@ -261,7 +263,7 @@ func TestA16_ManySearchPaths(t *testing.T) {
 	fixture.RequireRows(t, admin, `public.outbox_messages`, paths)
 }
 
-// A16: tables that are moved within the path are found after one message at most.
+// A16: after a table moves to another schema on the search path, at most one attempt fails.
 func TestA16_MovedTables(t *testing.T) {
 	admin, dsn := openTenants(t)
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "search_path", "bolt,public"))), dialect.Postgres)
@@ -284,7 +286,7 @@ func TestA16_MovedTables(t *testing.T) {
 	fixture.RequireRows(t, admin, `bolt.outbox_messages`, 2)
 }
 
-// A14: the start says that there are several outboxes, unless the schema is named.
+// A14: startup warns if several schemas have an outbox and no schema is configured.
 func TestA14_SeveralSchemasWithTheTables(t *testing.T) {
 	admin, _ := openTenants(t)
 	warnings, err := uow.New(uow.SQLX(admin), dialect.Postgres).Warnings(t.Context())

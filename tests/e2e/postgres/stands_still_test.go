@@ -27,7 +27,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A6: a statement_timeout that is shorter than the wait for another delivery does not end it as a failure.
+// A6: a statement_timeout that interrupts the wait for a concurrent delivery counts as a lock timeout, not a failure.
 func TestA6_StatementTimeoutBelowTheLockWait(t *testing.T) {
 	_, dsn := fixture.OpenPostgresDSN(t)
 	first, second := fixture.PQPrepared.Open(t, dsn, 1).Work, fixture.PQPrepared.Open(t, fixture.WithParameter(t, dsn, "statement_timeout", "2000"), 1).Work
@@ -51,7 +51,7 @@ func TestA6_StatementTimeoutBelowTheLockWait(t *testing.T) {
 	}))
 }
 
-// A19: while the server's disk is full a delivery is held, however often its handler fails at it, and counted for nothing.
+// A19: while the server's disk is full, a delivery is held and retried without counting attempts.
 func TestA19_FullDiskIsNobodysFault(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	_, err := db.Exec(`CREATE FUNCTION full_disk() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -83,7 +83,7 @@ func TestA19_FullDiskIsNobodysFault(t *testing.T) {
 	require.Empty(t, failing)
 }
 
-// A7: two batches with the same idempotency keys under other ids, in opposite order, do not wait for each other in a circle.
+// A7: two batches do not deadlock if they have different message IDs but the same idempotency keys in opposite order.
 func TestA7_BatchesWithTheSameBusinessKeys(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
@@ -110,8 +110,8 @@ func TestA7_BatchesWithTheSameBusinessKeys(t *testing.T) {
 	}
 }
 
-// C1: after a move by logical replication the sequence is behind its table. What is refused says so, and what to do, as the
-// start does.
+// C1: logical replication leaves a sequence behind its table. Both the insert error and the startup warning name the
+// cause and the remedy.
 func TestC1_A14_SequenceBehindItsTable(t *testing.T) {
 	for _, a := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative} {
 		t.Run(a.Name, func(t *testing.T) {
@@ -153,7 +153,8 @@ func TestC1_A14_SequenceBehindItsTable(t *testing.T) {
 	}
 }
 
-// A14: what was set by hand is right, and a trigger's refusal is its own.
+// A14: a correctly restarted sequence causes no warning, and a unique violation in a trigger is not
+// blamed on the sequence.
 func TestA14_SequenceThatIsRight(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	_, err := db.Exec(`INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at) SELECT n, 'moved', n, '', '{}', now() FROM generate_series(1, 100) AS n;
@@ -174,7 +175,7 @@ func TestA14_SequenceThatIsRight(t *testing.T) {
 	require.NotContains(t, err.Error(), "sequence")
 }
 
-// A14: a role that may not take numbers could send nothing. The start names the grant.
+// A14: a role without access to the sequences cannot enqueue messages. The startup warning names the missing grant.
 func TestA14_MissingGrantOnASequence(t *testing.T) {
 	db, dsn := fixture.OpenPostgresDSN(t)
 	_, roleDSN := fixture.RestrictedRole(t, db, dsn)
@@ -200,8 +201,8 @@ func TestA14_MissingGrantOnASequence(t *testing.T) {
 
 var tableNames = []string{"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema"}
 
-// B6, C5: a database that is not in UTF-8 lacks characters that errors and metadata have. Failures are counted, and dead
-// messages kept, all the same.
+// B6, C5: failures are counted and dead messages are stored even if the database's encoding cannot represent their
+// errors and metadata.
 func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	admin := fixture.OpenPlain(t, servicetest.PostgresDSN(t))
 	var name string

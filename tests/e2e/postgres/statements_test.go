@@ -14,9 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A7, D3: a migration between two messages changes what a prepared statement returns, and a failover
-// behind a connection leaves none. The next message finds out, and passes by itself: at once, for a
-// delivery that is held would wait an hour.
+// A7, D3: a migration can change a prepared statement's result type, and a failover can drop prepared statements. The
+// next message must recover immediately: with these settings, a held delivery would wait an hour.
 func TestA7_D3_StatementsOutliveMigrationAndFailover(t *testing.T) {
 	for _, way := range fixture.Drivers {
 		t.Run(way.Name, func(t *testing.T) {

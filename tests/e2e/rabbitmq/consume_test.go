@@ -18,8 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A1, A4: 16 messages are handled at once under one consumer name, by the library's subscriber and by
-// Watermill's own; duplicates on any of the subscriptions are skipped.
+// A1, A4: one consumer handles 16 messages concurrently, with the library's subscriber and with Watermill's. Duplicates
+// are skipped on every subscription.
 func TestA1_A4_SixteenAtOnce(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, cfg wmamqp.Config) message.Subscriber{
 		"rabbitmq": func(t *testing.T, cfg wmamqp.Config) message.Subscriber {
@@ -71,8 +71,8 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 	}
 }
 
-// A20: handlers that have begun finish and commit while the router closes; what they handled is not
-// handled again by the next one, nor is anything lost that was waiting.
+// A20: running handlers finish and commit while the router closes. The next router does not repeat their messages, and
+// no waiting message is lost.
 func TestA20_A4_RollingRestart(t *testing.T) {
 	t.Parallel()
 	const messages, restarts = 600, 6
@@ -90,11 +90,11 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 	var handled, interrupted atomic.Int64
 	launch := func() (stop func()) {
 		cfg := queueConfigOf(url)
-		cfg.Consume.NoRequeueOnNack = true // what is nacked instead of given back is lost
+		cfg.Consume.NoRequeueOnNack = true // a nack instead of a requeue would lose the message
 		subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 8})
 		return startRouter(t, db, nil, func(r *router.Router) {
 			r.AddConsumerHandler("billing", queue, subscriber, func(msg *message.Message) error {
-				time.Sleep(time.Millisecond) // a handler that takes its time
+				time.Sleep(time.Millisecond) // simulates work
 				if msg.Context().Err() != nil {
 					interrupted.Add(1)
 				}
@@ -114,9 +114,8 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 	require.EqualValues(t, messages, handled.Load(), "a handler that had begun did not commit")
 }
 
-// The documented set-up of a quorum queue with a delivery limit and a dead-letter exchange: a message
-// that makes its handler fail for ever ends in the dead-letter queue, whole, and the others are
-// handled. What the broker counts is its own deliveries.
+// This is the documented setup of a quorum queue with a delivery limit and a dead-letter exchange. A message that
+// always fails reaches the dead-letter queue intact, and the others are handled. The limit counts broker deliveries.
 func TestQuorumQueueWithDeliveryLimit(t *testing.T) {
 	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()

@@ -23,12 +23,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A consumer's process is this test's binary, run again with these variables set.
+// These environment variables turn the test binary into a consumer process.
 const (
 	deadDSN   = "WATERMILL_INBOX_TEST_DEAD_DSN"
 	deadURL   = "WATERMILL_INBOX_TEST_DEAD_URL"
 	deadQueue = "WATERMILL_INBOX_TEST_DEAD_QUEUE"
-	deadMode  = "WATERMILL_INBOX_TEST_DEAD_MODE" // what the handler does: fail, fail once and hang, exit or fixed
+	deadMode  = "WATERMILL_INBOX_TEST_DEAD_MODE" // handler behavior: "fail", "fail once and hang", "exit" or "fixed"
 )
 
 // deadBench is a queue and a database for processes that fail.
@@ -75,7 +75,7 @@ func (b *deadBench) dead(t *testing.T) []inboxstore.DeadRow {
 	return rows
 }
 
-// deadProcess is the main program of such a process. It ends with its standard input.
+// deadProcess is the main function of a consumer process. It exits when its standard input is closed.
 func deadProcess(t *testing.T) {
 	db := fixture.OpenPlain(t, os.Getenv(deadDSN))
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
@@ -113,9 +113,8 @@ func deadProcess(t *testing.T) {
 	require.NoError(t, r.Run(t.Context()))
 }
 
-// B6, B7: a handler that fails for ever: its message is dead after MaxAttempts over processes that are
-// killed, the broker's queue is empty, the row can be read; replayed to a handler that is fixed it is
-// handled once.
+// B6, B7: attempts are counted across killed processes. After MaxAttempts, the message leaves the broker's queue and is
+// stored as dead. When it is replayed to a fixed handler, it is handled once.
 func TestB6_B7_DeadOverKilledProcessesAndReplayed(t *testing.T) {
 	t.Parallel()
 	if os.Getenv(deadDSN) != "" {
@@ -159,8 +158,8 @@ func TestB6_B7_DeadOverKilledProcessesAndReplayed(t *testing.T) {
 	require.Empty(t, b.dead(t))
 }
 
-// B6: a message that ends the process, counted before its handler starts, is dead after MaxAttempts,
-// and the consumer lives on.
+// B6: with CountBeforeStart, a message that crashes the process becomes dead after MaxAttempts, and
+// the consumer then keeps running.
 func TestB6_MessageThatEndsTheProcess(t *testing.T) {
 	t.Parallel()
 	if os.Getenv(deadDSN) != "" {

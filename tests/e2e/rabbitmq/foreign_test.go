@@ -17,13 +17,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A1, D6: a message of a foreign producer, with headers of every type and no Watermill header, and one
-// that has been through a dead-letter exchange twice, are each handled once under their own id.
+// A1, D6: two unusual messages are each handled once under their original ID. The first has headers of every AMQP type
+// but no Watermill header. The second has been dead-lettered twice.
 func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
 	waiting := queue + "_waiting"
-	// What is rejected in the queue waits in the other one until it expires, and comes back.
+	// A rejected message stays in the waiting queue until it expires, and then returns.
 	deadLetter := func(to string, ttl any) amqp.Table {
 		table := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to}
 		if ttl != nil {
@@ -68,7 +68,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 		})
 	})
 	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 }, 4*fixture.Timeout, time.Millisecond)
-	for range 2 { // the same once more
+	for range 2 { // duplicates
 		for _, p := range []amqp.Publishing{foreign, {MessageId: "thrice", Body: []byte("{}"), Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "thrice"}}} {
 			require.NoError(t, channel.Publish("", queue, true, false, p))
 		}
@@ -88,8 +88,8 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 	require.Equal(t, "order", seen[rabbitmq.MetadataType])
 }
 
-// A11, D6: a message of a foreign producer whose handler fails reaches the dead-letter topic, with whatever
-// headers and properties it came, and stays there.
+// A11, D6: a failed message from a non-Watermill producer reaches the dead-letter topic despite unusual headers and
+// properties, and does not expire there.
 func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
@@ -122,7 +122,8 @@ func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 	require.EqualValues(t, 1, tries.Load())
 }
 
-// B6: a failed message goes to the dead-letter exchange where Watermill's own subscriber is configured so, and does not wait in the inbox.
+// B6: if Watermill's subscriber is configured to dead-letter, a failed message goes to the dead-letter exchange instead
+// of waiting in the inbox.
 func TestB6_DeadLetterExchangeOfWatermillsSubscriber(t *testing.T) {
 	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()

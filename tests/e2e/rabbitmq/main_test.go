@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-// depth is how many messages are ready in a queue.
+// depth returns the number of ready messages in a queue.
 func depth(t *testing.T, channel *amqp.Channel, queue string) int {
 	q, err := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
 	require.NoError(t, err)
@@ -39,7 +39,7 @@ func amqpPublisher(t *testing.T, cfg rabbitmq.PublisherConfig) *rabbitmq.Publish
 	return p
 }
 
-// startRouter runs a router over a database until the test or stop ends it.
+// startRouter runs a router on db until stop is called or the test ends.
 func startRouter(t *testing.T, db *sqlx.DB, change func(*router.Config), add func(*router.Router)) (stop func()) {
 	t.Helper()
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
@@ -71,8 +71,8 @@ func startRouter(t *testing.T, db *sqlx.DB, change func(*router.Config), add fun
 	return stop
 }
 
-// settled waits until a consumer has had n effects and its queue is empty, and checks that each message
-// had one.
+// settled waits until a consumer has n effects and its queue is empty. It checks that each message
+// had exactly one effect.
 func settled(t *testing.T, db *sqlx.DB, url, queue, consumer string, n int) {
 	t.Helper()
 	channel := fixture.AMQPChannel(t, url)

@@ -28,7 +28,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// carrier is a service that handlers call. While it is away it answers 503.
+// carrier is an HTTP service that handlers call. It responds with 503 while away is set.
 type carrier struct {
 	*httptest.Server
 	away            atomic.Bool
@@ -65,8 +65,9 @@ func (c *carrier) ship(ctx context.Context) error {
 	return nil
 }
 
-// B6: a service that the handlers call is away, in every mode and from every kind of transport. Messages that do not need it are
-// handled meanwhile; the others are handled once it is back, each once and none dead, and it gets one call for each.
+// B6: during an outage of a downstream service, messages that do not need it are still handled. The
+// others are handled after it recovers, with one successful call each, and none becomes dead. The
+// test covers every mode and kind of transport.
 func TestB6_OutageOfAServiceThatHandlersCall(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
@@ -110,9 +111,9 @@ func (o *outageOf) run(t *testing.T, rate int, outage time.Duration) {
 	for end := time.Now().Add(outage); time.Now().Before(end); sent += 2 {
 		send(fixture.ID(sent))
 		send(fixture.ID(sent + 1))
-		time.Sleep(2 * time.Second / time.Duration(rate)) // the rate is what is tested
+		time.Sleep(2 * time.Second / time.Duration(rate)) // paces the load
 	}
-	fixture.AwaitEffects(t, o.db, o.consumer, sent/2) // of those that do not need the service, which is still away
+	fixture.AwaitEffects(t, o.db, o.consumer, sent/2) // the half that does not need the unavailable service
 	assert.Zero(t, o.carrier.served.Load())
 	assert.Positive(t, o.carrier.refused.Load())
 	o.carrier.away.Store(false)
@@ -128,7 +129,7 @@ func (o *outageOf) run(t *testing.T, rate int, outage time.Duration) {
 	assert.Zero(t, waiting, o.consumer)
 }
 
-// open gives the subscriber, and what sends a message to it.
+// open returns a subscriber and a function that sends a message to it.
 func (o *outageOf) open(t *testing.T, store *inboxstore.Store) (message.Subscriber, func(id string)) {
 	switch o.transport {
 	case "RabbitMQ":
@@ -151,7 +152,7 @@ func (o *outageOf) open(t *testing.T, store *inboxstore.Store) (message.Subscrib
 	return p, p.Send
 }
 
-// needsCarrier tells one half of the messages from the other.
+// needsCarrier reports whether msg needs the carrier, which is true for half of the messages.
 func needsCarrier(msg *message.Message) bool { return msg.UUID[len(msg.UUID)-1]%2 == 0 }
 
 func (o *outageOf) add(r *router.Router, subscriber message.Subscriber) {

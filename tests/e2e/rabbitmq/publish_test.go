@@ -19,7 +19,7 @@ var quick = outboxstore.ForwarderConfig{
 	Poll: 20 * time.Millisecond, MinRetry: time.Millisecond, MaxRetry: 10 * time.Millisecond, MaxPause: 100 * time.Millisecond, MaxRejections: 3,
 }
 
-// appendTo stages a message, and returns a function that reads its row.
+// appendTo enqueues a message and returns a function that reads its row.
 func appendTo(t *testing.T, store *outboxstore.Store, topic, id string, size int) (row func() outboxstore.Row) {
 	t.Helper()
 	results, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage(id, []byte(strings.Repeat("x", size)))})
@@ -31,8 +31,8 @@ func appendTo(t *testing.T, store *outboxstore.Store, topic, id string, size int
 	}
 }
 
-// C5, C6: what the broker will never take is dead after its rejections, with the reason; everything else
-// goes through beside it.
+// C5, C6: a message that the broker always rejects becomes dead after MaxRejections, with the reason recorded. Other
+// messages are unaffected.
 func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
 	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
@@ -53,7 +53,7 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 	for i := range 50 {
 		appendTo(t, store, queue, fixture.ID(i), 1)
 	}
-	// The queue's depth would not do: what was in flight when a refusal closed the channel is there twice.
+	// Count rows, not the queue depth: messages that were in flight when the channel closed can be in the queue twice.
 	forwarded := func() (rows []int) {
 		require.NoError(t, db.Select(&rows, `SELECT rejections FROM outbox_messages WHERE state = 'forwarded'`))
 		return rows
@@ -72,7 +72,7 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 	require.Equal(t, make([]int, 50), forwarded(), "nobody else was refused")
 }
 
-// C6: a message over the broker's own bound is dead, and names both sizes.
+// C6: a message above the broker's size limit becomes dead, and its error gives the size.
 func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	t.Parallel()
 	server := servicetest.PrivateRabbitMQ(t)
@@ -93,8 +93,8 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	require.Positive(t, depth(t, channel, queue), "twice, perhaps: it was in flight when the channel was closed because of the other one")
 }
 
-// C4, C5, C6: a connection that is cut before the broker has the message, or before its confirmation,
-// spends no rejection; the row waits, and is published when the broker is back, the second time perhaps.
+// C4, C5, C6: a connection that is lost before the message or its confirmation arrives does not count as a rejection.
+// The row is published after reconnecting, possibly as a duplicate.
 func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
 	for _, stream := range []string{"upstream", "downstream"} {
 		t.Run(stream, func(t *testing.T) {

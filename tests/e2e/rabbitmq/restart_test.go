@@ -17,9 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 )
 
-// A19, C5, C6: RabbitMQ is stopped and started under load, and crashes, and its memory
-// alarm is raised and cleared. Consumer and forwarder come back by themselves; no message is lost,
-// none has two effects.
+// A19, C5, C6: under load, RabbitMQ is restarted, killed and blocked by a memory alarm. The consumer and the forwarder
+// recover automatically, and each message has exactly one effect.
 func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 	t.Parallel()
 	server := servicetest.PrivateRabbitMQ(t)
@@ -35,7 +34,7 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 		r.AddConsumerHandler("billing", queue, subscriber, func(msg *message.Message) error { return fixture.Effect(msg, "billing") })
 	})
 
-	// The load goes on until the faults are over.
+	// The load continues throughout the outages.
 	pause := 20 * time.Millisecond // between messages
 	if fixture.Full() {
 		pause = 2 * time.Millisecond
@@ -77,7 +76,7 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 	}
 	alarm(t, server, "0")
 	inStep.Store(0)
-	require.Eventually(t, func() bool { // until the forwarder has nothing it could publish
+	require.Eventually(t, func() bool { // wait for a backlog, which shows that the forwarder is blocked
 		var waiting int
 		require.NoError(t, db.Get(&waiting, `SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`))
 		return waiting > 100

@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A4, B4: what comes by the webhook and by RabbitMQ under the same id is handled once, whichever is
-// first, and the broker's queue is empty in the end.
+// A4, B4: a message that arrives by both webhook and RabbitMQ with the same ID is handled once, whichever comes first.
+// The broker's queue ends up empty.
 func TestA4_B4_WebhookAndRabbitMQUnderOneID(t *testing.T) {
 	url, queue := servicetest.AMQPURL(t), fixture.QueueName()
 	db := fixture.NewPostgres(t)
@@ -44,7 +44,7 @@ func TestA4_B4_WebhookAndRabbitMQUnderOneID(t *testing.T) {
 	deliver("broker first")
 	fixture.AwaitEffects(t, db, "payments", 2)
 	post("broker first")
-	for _, id := range []string{"both", "both"} { // as close together as may be
+	for _, id := range []string{"both", "both"} { // nearly simultaneous
 		post(id)
 		deliver(id)
 	}

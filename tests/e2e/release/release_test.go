@@ -109,7 +109,7 @@ func rejectedPushChangesNothing(t *testing.T, c checkout) {
 	assert.Contains(t, out, "commit them first")
 }
 
-// Ctrl-C reaches everything that a terminal's command has started.
+// The test signals the whole process group, as Ctrl-C does in a terminal.
 func interruptChangesNothing(t *testing.T, c checkout) {
 	before := c.ok("git", "rev-parse", "HEAD")
 	begun := filepath.Join(c.remote, "begun")

@@ -1,4 +1,4 @@
-// Package proxy stands between a client and a server, and hurts the connections.
+// Package proxy provides a TCP proxy that injects network faults.
 package proxy
 
 import (
@@ -14,14 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
-// Proxy is one way from clients to a server.
+// Proxy forwards client connections to one server.
 type Proxy struct {
 	proxy *toxiproxy.Proxy
 }
 
-// New starts a proxy in front of an address. Cut ends it.
+// New starts a proxy for the upstream address. Call [Proxy.Cut] to stop it.
 func New(upstream string) (*Proxy, error) {
-	port, err := services.FreePort() // it stays ours while the proxy is cut
+	port, err := services.FreePort() // the port stays reserved while the proxy is cut
 	if err != nil {
 		return nil, err
 	}
@@ -31,8 +31,7 @@ func New(upstream string) (*Proxy, error) {
 	return p, p.proxy.Start()
 }
 
-// NewURL is New in front of a server that is given by its URL, and returns the URL that leads through
-// the proxy.
+// NewURL is like [New], but takes the server's URL and also returns a URL that connects through the proxy.
 func NewURL(address string) (p *Proxy, through string, err error) {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -45,10 +44,10 @@ func NewURL(address string) (p *Proxy, through string, err error) {
 	return p, u.String(), nil
 }
 
-// Address is where the proxy listens: host and port.
+// Address returns the host and port on which the proxy listens.
 func (p *Proxy) Address() string { return p.proxy.Listen }
 
-// Hurt adds a toxic, such as "timeout", to what flows upstream (from the client) or downstream.
+// Hurt adds a Toxiproxy toxic, such as "timeout", to the upstream (client to server) or downstream traffic.
 func (p *Proxy) Hurt(toxic, stream string, attributes map[string]any) error {
 	text, err := json.Marshal(map[string]any{"name": toxic + stream, "type": toxic, "stream": stream, "attributes": attributes})
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy"
 )
 
-// Proxy is a [proxy.Proxy] for a test: what fails there fails the test.
+// Proxy wraps a [proxy.Proxy] and fails the test on any error.
 type Proxy struct {
 	*proxy.Proxy
 }
@@ -23,8 +23,8 @@ func New(t testing.TB, upstream string) *Proxy {
 	return &Proxy{p}
 }
 
-// NewURL is New in front of a server that is given by its URL, and returns the URL that
-// leads through the proxy.
+// NewURL starts a proxy for the server's URL and returns it with a URL that connects through it. The
+// proxy stops when the test ends.
 func NewURL(t testing.TB, address string) (p *Proxy, through string) {
 	t.Helper()
 	inner, through, err := proxy.NewURL(address)
@@ -33,7 +33,7 @@ func NewURL(t testing.TB, address string) (p *Proxy, through string) {
 	return &Proxy{inner}, through
 }
 
-// Hurt adds a toxic, such as "timeout", to what flows upstream (from the client) or downstream.
+// Hurt adds a Toxiproxy toxic, such as "timeout", to the upstream (client to server) or downstream traffic.
 func (p *Proxy) Hurt(t testing.TB, toxic, stream string, attributes map[string]any) {
 	t.Helper()
 	require.NoError(t, p.Proxy.Hurt(toxic, stream, attributes))
