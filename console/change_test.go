@@ -22,12 +22,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// E2: what was too young for the filter when the question was put is not discarded by a late answer.
+// The age filter is evaluated at the time of the confirmation page, so confirming late discards no
+// additional messages.
 func TestE2_AgeCountsFromTheQuestion(t *testing.T) {
 	b := onSQLite(t)
 	b.die(t, "billing", "old", "no rate")
 	b.die(t, "billing", "young", "no rate")
-	for id, minutes := range map[string]int{"old": 120, "young": 65} { // ten minutes ago, one of them was older than an hour
+	for id, minutes := range map[string]int{"old": 120, "young": 65} { // ten minutes ago, only "old" was older than an hour
 		_, err := b.db.Exec(`UPDATE inbox_stored SET finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?2 * 60000000 WHERE message_id = ?1`, id, minutes)
 		require.NoError(t, err)
 	}
@@ -36,7 +37,7 @@ func TestE2_AgeCountsFromTheQuestion(t *testing.T) {
 	require.Equal(t, []string{"young"}, b.dead(t))
 }
 
-// E2: a group of the failures of one topic is discarded in this topic only.
+// Discarding a failure group under a topic filter affects only that topic.
 func TestE2_GroupKeepsTheTopicOfTheFilter(t *testing.T) {
 	b := onSQLite(t)
 	for _, topic := range []string{"orders", "refunds"} {
@@ -51,7 +52,7 @@ func TestE2_GroupKeepsTheTopicOfTheFilter(t *testing.T) {
 	require.Equal(t, []string{"of-refunds"}, b.dead(t), "it was not in the group that was shown")
 }
 
-// E2: on a slow database counting stops early. More than 100 messages are not discarded without a typed number even then.
+// A slow database ends the count early. Discarding more than 100 messages still requires typing the number.
 func TestE2_SlowCountStillAsksForTheNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
@@ -74,7 +75,7 @@ func TestE2_SlowCountStillAsksForTheNumber(t *testing.T) {
 	})
 }
 
-// E2: what fails after the question is given up no more than what dies after it is discarded.
+// Give-up skips messages that first fail after the confirmation page was shown.
 func TestE2_WhatFailsAfterTheQuestionIsNotGivenUp(t *testing.T) {
 	b := onSQLite(t)
 	fail := func(id string) {
@@ -90,7 +91,7 @@ func TestE2_WhatFailsAfterTheQuestionIsNotGivenUp(t *testing.T) {
 	require.Equal(t, []string{"before"}, b.dead(t))
 }
 
-// E2: when the database fails half-way, the page says how many messages are gone.
+// If the database fails during a discard, the page reports how many messages were deleted.
 func TestE2_FailureHalfWaySaysWhatWasChanged(t *testing.T) {
 	b := onSQLite(t)
 	b.many(t, 60)
@@ -102,7 +103,7 @@ func TestE2_FailureHalfWaySaysWhatWasChanged(t *testing.T) {
 	require.Contains(t, page, fmt.Sprintf("<strong>%d</strong> of ", gone))
 }
 
-// E2: after 15 s the page says how far it has come, and goes on from there.
+// After 15 s, a bulk change reports its progress and can continue from there.
 func TestE2_GoingOn(t *testing.T) {
 	t.Run("also within one look", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -147,13 +148,13 @@ func TestE2_GoingOn(t *testing.T) {
 	})
 }
 
-// E2: "Try now" gives each message one try: what fails again at once waits, and is not tried again by the same click.
+// "Retry now" retries each message once, even if it fails again while the action is running.
 func TestE2_TryNowTriesOnce(t *testing.T) {
 	b := onSQLite(t)
 	for i := range 60 {
 		b.postpone(t, fmt.Sprint("m-", i), 30*time.Minute)
 	}
-	// A consumer that fails at once: the message waits for an hour then.
+	// The trigger simulates a handler that fails immediately, with a retry delay of one hour.
 	_, err := b.db.Exec(`CREATE TRIGGER fails AFTER UPDATE OF due_at ON inbox_stored WHEN new.due_at < old.due_at
 		BEGIN UPDATE inbox_stored SET due_at = new.due_at + 3600000000, rejections = rejections + 1 WHERE seq = new.seq; END`)
 	require.NoError(t, err)
@@ -162,7 +163,8 @@ func TestE2_TryNowTriesOnce(t *testing.T) {
 	require.Contains(t, b.post(t, "change", http.StatusOK, fields(question)...), "of <strong>60</strong> messages")
 }
 
-// E2: consumers that handle outside of a transaction have their failed messages in their own queue. The command line tries them now and gives them up; so does the page.
+// A leased consumer's failed messages stay in its main queue. Like the CLI, the console can retry them
+// or give them up.
 func TestE2_FailedMessageOfALeasedConsumerCanBeTriedNow(t *testing.T) {
 	b := onSQLite(t)
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}})
@@ -180,7 +182,7 @@ func TestE2_FailedMessageOfALeasedConsumerCanBeTriedNow(t *testing.T) {
 	assert.Contains(t, b.get(t, "confirm?box=inbox&action=retry&all=1", http.StatusOK), "Immediately retry <strong>1</strong>")
 }
 
-// E2: after 15 s in which nothing was found the page goes on, too.
+// A bulk change can continue even if it found no message in its first 15 s.
 func TestE2_GoingOnBeforeTheFirstMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
@@ -191,7 +193,7 @@ func TestE2_GoingOnBeforeTheFirstMessage(t *testing.T) {
 			return 0
 		})
 		b.many(t, 60)
-		_, err := b.db.Exec(`UPDATE inbox_stored SET last_error = 'no server' WHERE message_id = 'm-60'`) // the one that died first
+		_, err := b.db.Exec(`UPDATE inbox_stored SET last_error = 'no server' WHERE message_id = 'm-60'`) // the oldest dead message
 		require.NoError(t, err)
 		question := b.get(t, "confirm?box=inbox&action=discard&all=1&error=server", http.StatusOK)
 		slow.Store(true)
@@ -202,7 +204,8 @@ func TestE2_GoingOnBeforeTheFirstMessage(t *testing.T) {
 	})
 }
 
-// E2: a server that allows ten seconds for an answer, as many do, must not cut off what the page says of a change: the messages are gone then, and nobody knows how many.
+// The server's WriteTimeout must not cut off the result of a change, or the operator would not learn
+// how many messages were deleted.
 func TestE2_AnswerOutlivesTheWriteTimeout(t *testing.T) {
 	b := slowly(t, func(query string) time.Duration {
 		if strings.Contains(query, "DELETE FROM") && strings.Contains(query, "RETURNING consumer") {
@@ -221,7 +224,7 @@ func TestE2_AnswerOutlivesTheWriteTimeout(t *testing.T) {
 	require.NoError(t, response.Body.Close())
 }
 
-// E2: what is said after a change is true: of messages that were given up, and of those that a failure of the database has left as they were.
+// The result page is accurate after a give-up, and after a database error that left some messages unchanged.
 func TestE2_WhatIsSaidAfterAChange(t *testing.T) {
 	t.Run("given up", func(t *testing.T) {
 		b := onSQLite(t)

@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// every makes a message in each state of both boxes.
+// every creates messages in each state of the inbox and the outbox.
 func (b *bench) every(t *testing.T) {
 	t.Helper()
 	for i := range 3 {
@@ -96,7 +96,7 @@ func TestE1_EveryStateIsListed(t *testing.T) {
 	})
 }
 
-// E1: pages of a list follow each other without a gap, however many messages have one time.
+// Pagination skips no message, even if many messages have the same timestamp.
 func TestE1_PagesFollowEachOther(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		for i := range 120 {
@@ -135,7 +135,7 @@ func TestE1_PagesFollowEachOther(t *testing.T) {
 	})
 }
 
-// E2: messages are changed one by one, those that are ticked, and all that match; each change is a line in the log.
+// An action can change one message, the selected messages or all matches. Each change is logged.
 func TestE2_Changes(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		b.every(t)
@@ -150,7 +150,7 @@ func TestE2_Changes(t *testing.T) {
 		group := url.QueryEscape("order #: rate is missing")
 		question := b.get(t, "confirm?box=inbox&action=discard&all=1&consumer=billing&group="+group, http.StatusOK)
 		require.Contains(t, question, "Discard <strong>2</strong> messages")
-		b.die(t, "billing", "dead-9", "order 9: rate is missing") // after the question
+		b.die(t, "billing", "dead-9", "order 9: rate is missing") // after the confirmation page was shown
 		answer := []string{}
 		for _, field := range regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)">`).FindAllStringSubmatch(question, -1) {
 			answer = append(answer, field[1], html.UnescapeString(field[2]))
@@ -169,7 +169,7 @@ func TestE2_Changes(t *testing.T) {
 	})
 }
 
-// E3: what a user may not do is refused to the request, not only hidden; so is what comes from another site.
+// The server rejects unauthorized and cross-site requests. Hiding the buttons is not enough.
 func TestE3_RightsAreAskedOnTheServer(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		b.die(t, "billing", "m", "no rate")
@@ -205,7 +205,7 @@ func TestE3_RightsAreAskedOnTheServer(t *testing.T) {
 	})
 }
 
-// E4: whatever a message holds is text.
+// Message content is escaped on every page.
 func TestE4_MessagesStayText(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		const script = `"'><script>alert(1)</script><img src=x onerror=alert(1)>` + "\u202e"
@@ -225,7 +225,7 @@ func TestE4_MessagesStayText(t *testing.T) {
 			require.Contains(t, page, "alert(1)", path)
 			require.NotContains(t, page, "<script>", path)
 			require.NotContains(t, page, "<img", path)
-			shown := regexp.MustCompile(`(?s)value="[^"]*"|<textarea.*?</textarea>`).ReplaceAllString(page, "") // a field holds what was typed, or is to be changed
+			shown := regexp.MustCompile(`(?s)value="[^"]*"|<textarea.*?</textarea>`).ReplaceAllString(page, "") // form fields must keep the exact text
 			require.NotContains(t, shown, "\u202e", path)
 		}
 		response, err := b.server.Client().Get(b.address("inbox/1/payload"))
@@ -238,7 +238,7 @@ func TestE4_MessagesStayText(t *testing.T) {
 	})
 }
 
-// E5: a message is edited by the page; what the user has not touched stays as it was, to the byte.
+// An edit in the console preserves unchanged content byte for byte.
 func TestE5_EditedByThePage(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		require.NoError(t, b.inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Payload: []byte("a\nb"), Metadata: map[string]string{"k": "v"}, Error: "no rate"}))
@@ -274,7 +274,6 @@ func TestE5_EditedByThePage(t *testing.T) {
 	})
 }
 
-// E1: a page over empty tables says so.
 func TestE1_EmptyTables(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		page := b.get(t, "", http.StatusOK)
@@ -284,7 +283,7 @@ func TestE1_EmptyTables(t *testing.T) {
 	})
 }
 
-// E6: what is wrong with the configuration is said at once.
+// New reports all invalid fields in one error.
 func TestE6_EveryFaultOfTheConfiguration(t *testing.T) {
 	_, err := console.New(console.Config{Link: "javascript:alert(1)", Timeout: -1})
 	for _, part := range []string{"neither Inbox nor Outbox", "Access is nil", "Link must be a URL", "Config.Timeout"} {

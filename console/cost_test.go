@@ -26,7 +26,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// counted counts what the database is asked: each query, and the beginning and the end of each transaction.
+// counted counts database calls: each query, and the start and end of each transaction.
 type counted struct {
 	uow.Beginner
 	n, delay *atomic.Int64

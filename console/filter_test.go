@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// E1: a filter that a list or a change does not know, or that cannot be read, is refused: it does not stand for everything.
+// An unsupported or malformed filter is rejected. Ignoring it would select every message.
 func TestE1_NoFilterIsIgnored(t *testing.T) {
 	t.Run("age of delayed messages", func(t *testing.T) {
 		b := onSQLite(t)
@@ -86,7 +86,7 @@ func TestE1_LinksKeepWhatTheyAreAbout(t *testing.T) {
 	})
 }
 
-// E1: mounted without a slash, by a router that passes such a path on, the page does not lead to the start of the host.
+// A request for the console's prefix without a trailing slash is not redirected to the site's root.
 func TestE1_MountedWithoutSlash(t *testing.T) {
 	b := onSQLite(t)
 	page, err := console.New(b.cfg)
@@ -96,7 +96,8 @@ func TestE1_MountedWithoutSlash(t *testing.T) {
 	require.NotEqual(t, "/", recorder.Header().Get("Location"), recorder.Code)
 }
 
-// E1: the prefix is often stripped with its slash, as before an http.FileServer. The first page is shown then, and every link of it must lead somewhere.
+// Applications often strip the prefix with its trailing slash, as for http.FileServer. The console's
+// links must still work.
 func TestE1_PrefixStrippedWithItsSlash(t *testing.T) {
 	b := onSQLite(t)
 	page, err := console.New(b.cfg)
@@ -110,7 +111,7 @@ func TestE1_PrefixStrippedWithItsSlash(t *testing.T) {
 	}
 }
 
-// E1: "Never" is often the last second of the year 9999. Pages of such messages follow each other, and come to an end.
+// Applications often use the end of the year 9999 for "never". Pagination works for that due time.
 func TestE1_PagesOfMessagesThatAreNeverDue(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		never := make([]outboxstore.Envelope, 60)

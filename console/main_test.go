@@ -36,16 +36,16 @@ import (
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-// bench is a page over an empty database, mounted below a prefix as an application has it.
+// bench is a console on an empty database, mounted under a path prefix as in an application.
 type bench struct {
 	db     *sql.DB
 	inbox  *inboxstore.Store
 	outbox *outboxstore.Store
 	log    *testlog.Logger
-	access console.Access // of everybody
+	access console.Access // applies to every request
 	cfg    console.Config
 	mux    *http.ServeMux
-	server *httptest.Server // none in tests whose time is not real: they ask the mux
+	server *httptest.Server // nil in tests with a fake clock, which call mux directly
 }
 
 // onEach runs a test on every database.
@@ -64,7 +64,7 @@ func newBench(t testing.TB, d dialect.Dialect, driver, dsn string) *bench {
 	return b
 }
 
-// sqliteFile is a database of the test's own.
+// sqliteFile returns the DSN of a temporary SQLite database.
 func sqliteFile(t testing.TB) string {
 	return "file:" + filepath.Join(t.TempDir(), "test.db") + "?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
 }
@@ -130,7 +130,7 @@ func (b *bench) address(path string) string {
 	return host + "/ops/messages/" + path
 }
 
-// send gives the answer whatever it is.
+// send returns the response's status and body without checking them.
 func (b *bench) send(t testing.TB, request *http.Request) (status int, page string) {
 	t.Helper()
 	if b.server == nil {
@@ -160,7 +160,7 @@ func (b *bench) get(t testing.TB, path string, status int) string {
 	return b.ask(t, request, status)
 }
 
-// form is a request as a browser sends it from the page itself.
+// form returns a same-origin POST request, as a browser would send it.
 func (b *bench) form(t testing.TB, path, form string) *http.Request {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, b.address(path), strings.NewReader(form))
@@ -179,7 +179,7 @@ func (b *bench) post(t testing.TB, path string, status int, pairs ...string) str
 	return b.ask(t, b.form(t, path, form.Encode()), status)
 }
 
-// fields are what a page's forms hold that nobody sees, as post takes them.
+// fields returns a page's hidden form fields as name and value pairs for post.
 func fields(page string) (pairs []string) {
 	for _, field := range regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)">`).FindAllStringSubmatch(page, -1) {
 		pairs = append(pairs, field[1], html.UnescapeString(field[2]))
@@ -187,7 +187,7 @@ func fields(page string) (pairs []string) {
 	return pairs
 }
 
-// dead are the ids of the dead messages.
+// dead returns the IDs of the dead inbox messages.
 func (b *bench) dead(t testing.TB) (ids []string) {
 	t.Helper()
 	rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Limit: inboxstore.MaxPage})
@@ -198,7 +198,8 @@ func (b *bench) dead(t testing.TB) (ids []string) {
 	return ids
 }
 
-// many makes dead messages m-1 to m-n of billing, which died a second after each other, the last one first.
+// many inserts the dead messages m-1 to m-n for the consumer "billing". They are one second apart, and
+// m-n is the oldest.
 func (b *bench) many(t testing.TB, n int) {
 	t.Helper()
 	_, err := b.db.Exec(fmt.Sprintf(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d)
@@ -221,7 +222,7 @@ func (b *bench) stage(t *testing.T, topic, id string) {
 	require.NoError(t, err)
 }
 
-// postpone makes a message wait for its next try.
+// postpone adds a message to the retry queue.
 func (b *bench) postpone(t *testing.T, id string, pause time.Duration) {
 	t.Helper()
 	_, _, err := b.inbox.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", Error: "no server"},

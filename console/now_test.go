@@ -20,7 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// E1: a consumer all of whose messages fail is the first that an operator looks for.
+// The overview includes a consumer whose messages all fail, because operators look for it first.
 func TestE1_NowShowsAConsumerThatOnlyFails(t *testing.T) {
 	b := onSQLite(t)
 	_, err := b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: "m", Topic: "orders", Error: "no server"})
@@ -28,7 +28,7 @@ func TestE1_NowShowsAConsumerThatOnlyFails(t *testing.T) {
 	require.Contains(t, b.get(t, "", http.StatusOK), `inbox?state=retrying&consumer=mailing"`)
 }
 
-// E1: what was not read is not shown as 0.
+// A count whose query timed out is not shown as 0.
 func TestE1_NowShowsNoZeroForWhatWasNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
@@ -45,7 +45,8 @@ func TestE1_NowShowsNoZeroForWhatWasNotRead(t *testing.T) {
 	})
 }
 
-// keyed makes 10,000 messages with one ordering key that are due in an hour, and one with another key that has been due for an hour.
+// keyed inserts 10,000 messages that share an ordering key and are due in an hour. One more message
+// has another key and is an hour overdue.
 func (b *bench) keyed(t *testing.T) {
 	t.Helper()
 	_, err := b.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
@@ -55,9 +56,10 @@ func (b *bench) keyed(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// E1: of messages with ordering keys the first 10,000 are looked at. The page says so, and no 0 where something waits.
+// A pending message behind 10,000 scheduled messages with an ordering key must not result in a count
+// of 0 or an empty list.
 func TestE1_MoreThanTenThousandWithOrderingKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the 2 s of a page do not pass here
+	synctest.Test(t, func(t *testing.T) { // the fake clock keeps the page's timeout from expiring
 		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
 		b.keyed(t)
 		require.NotContains(t, html.UnescapeString(b.get(t, "", http.StatusOK)), `<a href="./inbox?state=pending&consumer=billing">0</a>`, "one has waited for an hour")
@@ -67,10 +69,10 @@ func TestE1_MoreThanTenThousandWithOrderingKeys(t *testing.T) {
 	})
 }
 
-// E1: neither a form that is too long nor an answer that comes too late is a database that cannot be asked, which logs an error.
+// An oversized form or a timeout is not reported or logged as a database failure.
 func TestE1_DatabaseIsBlamedForItsOwnFaultsOnly(t *testing.T) {
 	t.Run("long form", func(t *testing.T) {
-		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t)) // a server may end the connection while it still gets the form
+		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t)) // no HTTP server, which could close the connection during the upload
 		b.die(t, "billing", "m", "no rate")
 		status, _ := b.send(t, b.form(t, "inbox/1/edit", "payload="+strings.Repeat("a", 5<<20)))
 		require.Less(t, status, 500, b.log)
@@ -90,12 +92,13 @@ func TestE1_DatabaseIsBlamedForItsOwnFaultsOnly(t *testing.T) {
 	})
 }
 
-// E1: what was read before a change must not be shown as if it were read after it: who has replayed a group would see it for 15 s, and replay it again.
+// A read that overlaps a change must not be cached as current. The operator would see a replayed group
+// for another 15 s, and replay it again.
 func TestE1_ChangeDuringALookIsSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
 		b := slowly(t, func(query string) time.Duration {
-			if slow.Load() && strings.Contains(query, "outbox_messages") && strings.Contains(query, "last_error") { // the inbox was read before it
+			if slow.Load() && strings.Contains(query, "outbox_messages") && strings.Contains(query, "last_error") { // the inbox has already been read
 				return time.Second
 			}
 			return 0
@@ -117,7 +120,7 @@ func TestE1_ChangeDuringALookIsSeen(t *testing.T) {
 	})
 }
 
-// E1: the time of a form on its way is not the database's.
+// The time to upload a form does not count toward the database timeout.
 func TestE1_SlowFormIsNotTheDatabase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := slowly(t, func(string) time.Duration { return 0 })
@@ -129,7 +132,7 @@ func TestE1_SlowFormIsNotTheDatabase(t *testing.T) {
 	})
 }
 
-// E1: what the broker has refused is due again while no forwarder runs. Its group leads to it, and publishes it.
+// A rejected outbox message stays due while no forwarder runs. Its failure group still links to it.
 func TestE1_RefusedMessagesThatAreDue(t *testing.T) {
 	b := onSQLite(t)
 	b.stage(t, "orders", "m")

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// E4: a message of 10 KB, nested deeply, must not take hundreds of megabytes of the process that shows it.
+// Rendering a deeply nested 10 KB payload must not allocate hundreds of megabytes.
 func TestE4_NestedPayloadTakesNoMemory(t *testing.T) {
 	b := onSQLite(t)
 	const depth = 5000
@@ -29,7 +29,7 @@ func TestE4_NestedPayloadTakesNoMemory(t *testing.T) {
 	require.Less(t, (after.TotalAlloc-before.TotalAlloc)>>20, uint64(32), "MB for a payload of 10 KB")
 }
 
-// E4: ends of lines and the spaces of other languages are no faults of a text, and what is no text is not shown as one, however long it is.
+// Line endings and Unicode spaces are valid text. A binary payload is never shown as text, even if it is long.
 func TestE4_PayloadIsShownAsItIs(t *testing.T) {
 	t.Run("text", func(t *testing.T) {
 		b := onSQLite(t)
@@ -49,7 +49,7 @@ func TestE4_PayloadIsShownAsItIs(t *testing.T) {
 	})
 }
 
-// E4: the user's function gets the topic that the message has, also for a copy as it was before it was edited.
+// Config.Payload receives the real topic, also for the original version of an edited message.
 func TestE4_PayloadOfACopyIsRedacted(t *testing.T) {
 	b := onSQLite(t)
 	b.stage(t, "cards", "m")

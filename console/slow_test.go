@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// slowly is SQLite whose statements wait first, as pause says, which gets their text. It is for tests whose time is not real.
+// slowly returns a SQLite bench that delays each statement by pause(query). Use it with a fake clock.
 func slowly(t *testing.T, pause func(query string) time.Duration) *bench {
 	registerSlow()
 	slowPause.Store(&pause)
@@ -102,7 +102,7 @@ func slowDown(ctx context.Context, query string) error {
 	}
 }
 
-// slowBody is a form that comes over a slow line.
+// slowBody simulates a slow upload of a request body.
 type slowBody struct {
 	io.Reader
 	wait time.Duration

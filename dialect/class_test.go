@@ -48,7 +48,7 @@ func TestA7_A19_ClassesOfPostgres(t *testing.T) {
 	}
 	require.False(t, dialect.DiskFailure(&pgconn.PgError{Code: "53100", Message: `could not write to file "base/pgsql_tmp/pgsql_tmp42.0": No space left on device`}))
 	require.False(t, dialect.DiskFailure(&pgconn.PgError{Code: "53100", Message: `konnte Größe des Shared-Memory-Segments »"/PostgreSQL.42"« nicht ändern`}))
-	// Of the features that are not supported, one is no fault of the statement's.
+	// A stale cached plan is retryable, although its code means "feature not supported".
 	const stale = "cached plan must not change result type"
 	for _, err := range []error{&pq.Error{Code: "0A000", Message: stale}, &pgconn.PgError{Code: "0A000", Message: stale}} {
 		require.Equal(t, dialect.Retryable, dialect.Postgres.Classify(err))
@@ -57,7 +57,7 @@ func TestA7_A19_ClassesOfPostgres(t *testing.T) {
 	require.Equal(t, dialect.Other, dialect.Postgres.Classify(io.EOF))
 }
 
-// The errors are the engine's own.
+// The errors come from a real SQLite database.
 func TestA7_A19_ClassesOfSQLite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "test.db")
 	open := func(options string) *sql.DB {
@@ -96,7 +96,7 @@ func TestA7_A19_ClassesOfSQLite(t *testing.T) {
 	require.Equal(t, dialect.Retryable, class(exec(db, `INSERT INTO t VALUES (3, 1)`)), "busy")
 	require.NoError(t, tx.Rollback())
 
-	// C20: a snapshot that is too old to write, which has a code of its own.
+	// A write from an outdated snapshot has a separate error code.
 	deferred := open("")
 	tx, err = deferred.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
@@ -108,7 +108,7 @@ func TestA7_A19_ClassesOfSQLite(t *testing.T) {
 	require.NoError(t, tx.Rollback())
 }
 
-// MySQLError has the name and the field of the driver's.
+// MySQLError imitates the driver's error type, with the same type and field names.
 type MySQLError struct {
 	Number  uint16
 	Message string

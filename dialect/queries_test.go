@@ -23,19 +23,19 @@ func TestQueriesAreFoundByName(t *testing.T) {
 	err = queries.Require("two", "three", "four")
 	require.ErrorContains(t, err, "three, four")
 
-	queries, err = load("-- name: first\nSELECT 1") // on the first line as well
+	queries, err = load("-- name: first\nSELECT 1") // a name on the first line is recognized too
 	require.NoError(t, err)
 	require.Equal(t, dialect.Queries{"first": "SELECT 1"}, queries)
 }
 
-// A line that is not recognised would be a remark, and its statement a part of the one before it.
+// An unrecognized name line would be read as a comment, which would merge two statements.
 func TestNamesInUnusualDress(t *testing.T) {
 	for _, line := range []string{"--name: two", "-- name:two", "-- Name: two", "-- name two", "  -- name: two", "--  name : two\r", "\t--\tNAME:\ttwo "} {
 		queries, err := load("-- name: one\nSELECT 1;\n" + line + "\nSELECT 2;\n")
 		require.NoError(t, err)
 		require.Equal(t, dialect.Queries{"one": "SELECT 1", "two": "SELECT 2"}, queries, "%q", line)
 	}
-	d := dialect.MySQL // whose statements are told apart by the ends of lines
+	d := dialect.MySQL // this dialect splits statements at line endings
 	d.SQL = fstest.MapFS{"inbox.sql": {Data: []byte("-- name: one\r\nSET @a = 1;\r\nSELECT @a;\r\n")}}
 	steps, err := d.Queries("inbox.sql")
 	require.NoError(t, err)

@@ -16,7 +16,7 @@ import (
 
 var builtIn = []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL}
 
-// D4: every file of every dialect has what the library needs, and nothing else.
+// The built-in dialects have all required statements and no unknown ones.
 func TestD4_BuiltInDialectsAreComplete(t *testing.T) {
 	for _, d := range builtIn {
 		files, err := fs.Glob(d.SQL, "*.sql")
@@ -31,8 +31,8 @@ func TestD4_BuiltInDialectsAreComplete(t *testing.T) {
 	}
 }
 
-// D4: whichever statement of whichever file is mistyped, the start says so: a store is refused that needs it, and the name that nobody uses is
-// warned of. What one of the dialects here does without, every dialect may lack.
+// Any misspelled statement name is reported as unknown, and fails Load if the statement is required. A
+// statement that one built-in dialect omits is optional for all dialects.
 func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 	lacking := map[string]int{}
 	alternatives := strings.NewReplacer("claim_marked", "claim_bounded", "append_binary", "append") // a dialect needs one of each pair
@@ -73,7 +73,7 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 	}
 }
 
-// statements gives the file of each statement, by both names.
+// statements maps "file: name" to the file, for each statement of d.
 func statements(t *testing.T, d dialect.Dialect) map[string]string {
 	files, err := fs.Glob(d.SQL, "*.sql")
 	require.NoError(t, err)
@@ -88,7 +88,7 @@ func statements(t *testing.T, d dialect.Dialect) map[string]string {
 	return all
 }
 
-// D4, D8: a dialect that was written for the first release has all that is required, and nothing that nobody knows.
+// A dialect from the first release has all required statements and no unknown ones.
 func TestD4_D8_DialectOfTheFirstRelease(t *testing.T) {
 	for directory, d := range map[string]dialect.Dialect{"sqlite": dialect.SQLite, "postgres": dialect.Postgres} {
 		files, err := fs.Glob(d.SQL, "*.sql")
@@ -120,7 +120,7 @@ func TestD4_FilesThatADialectMayLack(t *testing.T) {
 	require.Equal(t, []string{"batch.sql", "dead.sql", "fence.sql", "inbox.sql", "leased.sql", "outbox.sql", "stored.sql"}, required)
 }
 
-// Each store reads its files into one set, in which two statements of one name would be one.
+// Each store loads its files into one map, where statements with the same name would collide.
 func TestD4_NamesAreUniqueInAStore(t *testing.T) {
 	for _, files := range []string{
 		"inbox.sql batch.sql leased.sql fence.sql dead.sql retry.sql consumer.sql find.sql failures.sql edit.sql",
@@ -139,7 +139,7 @@ func TestD4_NamesAreUniqueInAStore(t *testing.T) {
 	}
 }
 
-// The comment of Dialect.SQL is where somebody looks who writes a dialect.
+// Authors of custom dialects rely on the comment of Dialect.SQL to list the files.
 func TestD4_EveryFileIsExplained(t *testing.T) {
 	text, err := os.ReadFile("dialect.go")
 	require.NoError(t, err)
@@ -169,7 +169,8 @@ func TestD4_StatementsThatAreMissingOrUnknown(t *testing.T) {
 	require.Empty(t, queries)
 }
 
-// A file that a dialect may lack is missed by nobody when its name is mistyped. A queue of an application's own has a file of its own.
+// A misspelled optional file causes no load error, so Unknown must report it. The file of a custom
+// queue is not reported.
 func TestD4_MistypedFileIsNoticed(t *testing.T) {
 	read := func(name string) *fstest.MapFile {
 		data, err := fs.ReadFile(dialect.SQLite.SQL, name)
@@ -184,7 +185,7 @@ func TestD4_MistypedFileIsNoticed(t *testing.T) {
 	require.Equal(t, []string{"Find.sql", "retries.sql"}, d.Unknown())
 }
 
-// A dialect that somebody has forgotten to set names the three that there are.
+// The zero Dialect never panics, and its error names the built-in dialects.
 func TestD4_ZeroDialect(t *testing.T) {
 	for _, r := range testutil.CallEveryMethod(t.Context(), dialect.Dialect{}) {
 		require.Nil(t, r.Panicked, r.Method)

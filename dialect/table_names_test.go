@@ -56,7 +56,7 @@ func TestD2_RewriteQuotesAndQualifies(t *testing.T) {
 	require.Equal(t, `"inbox_messages"`, dialect.Names{}.Rewrite("inbox_messages"))
 }
 
-// Nothing that is sent may still name a default table where other names are configured.
+// With custom table names, no statement refers to a default name.
 func TestD2_EveryStatementFollowsTheNames(t *testing.T) {
 	names := dialect.Names{Schema: "s", Inbox: "aaa", Stored: "ddd", Failures: "eee", Outbox: "bbb", Version: "ccc"}
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite} {
@@ -74,8 +74,7 @@ func TestD2_EveryStatementFollowsTheNames(t *testing.T) {
 	}
 }
 
-// D2: a name is refused, or it is one quoted identifier wherever it is put, short enough for the names of
-// indexes that are derived from it.
+// A valid name always becomes a single quoted identifier, and is short enough for the index names derived from it.
 func FuzzD2_Names(f *testing.F) {
 	for _, name := range []string{"inbox", "select", "_1", "1", "a\"; DROP TABLE x; --", "a\x00", "A", "\u0131nbox", "a\n", strings.Repeat("a", 41), "inbox_messages", "$1"} {
 		f.Add(name)

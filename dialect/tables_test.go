@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Who changes a table finds there every statement that it concerns.
+// tables.go must list every statement that uses a table, because schema changes rely on those lists.
 func TestD3_StatementsOfEachTable(t *testing.T) {
 	var lists strings.Builder
 	for _, table := range []struct{ name, rows string }{
@@ -30,7 +30,8 @@ func TestD3_StatementsOfEachTable(t *testing.T) {
 	require.Equal(t, want, "// inbox_messages: "+listed, "put this at the end of dialect/tables.go:\n\n%s", want)
 }
 
-// uses gives the statements that insert into a table, and those that name it otherwise, a line for each file.
+// uses returns the statements that insert into table and the other statements that refer to it, with
+// one line per file.
 func uses(t *testing.T, table string) (inserted, read string) {
 	name := regexp.MustCompile("(INSERT INTO )?[\"`]" + table + "[\"`]")
 	files, err := fs.Glob(builtIn[0].SQL, "*.sql")

@@ -91,7 +91,7 @@ func FuzzD6_Clean(f *testing.F) {
 	f.Add(strings.Repeat("\u20ac", 100), 255)
 	f.Add("\xed\xa0\x80\xf4\x90\x80\x80", 2)
 	f.Fuzz(func(t *testing.T, text string, bound int) {
-		bound = int(uint16(bound)) // a bound is a constant of ours
+		bound = int(uint16(bound)) // callers pass only small, nonnegative limits
 		got := inbox.Clean(text, bound)
 		require.True(t, utf8.ValidString(got))
 		require.NotContains(t, got, "\x00")

@@ -12,8 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// B2: a publisher accepts for every consumer of the topic in the message's own unit of work, and on its
-// own only where that is asked for; what would vanish is an error.
+// The publisher accepts a message for every consumer of its topic, in the message's transaction. It
+// begins a transaction only if Own is set. A topic without consumers is an error, because the message
+// would be lost.
 func TestB2_PublisherAcceptsForTheConsumersOfATopic(t *testing.T) {
 	work := uow.NewMemory()
 	store := inboxstore.NewMemory(work)

@@ -31,11 +31,11 @@ func compressed(t *testing.T, text string, by func(io.Writer) io.WriteCloser) st
 func gzipped(w io.Writer) io.WriteCloser  { return gzip.NewWriter(w) }
 func deflated(w io.Writer) io.WriteCloser { return zlib.NewWriter(w) }
 func unframed(w io.Writer) io.WriteCloser {
-	out, _ := flate.NewWriter(w, flate.DefaultCompression) // the level is known to be right
+	out, _ := flate.NewWriter(w, flate.DefaultCompression) // fails only for an invalid level
 	return out
 }
 
-// B1: a handler gets what its sender compressed, and nobody gets more than MaxBody.
+// The webhook decompresses the body, and applies MaxBody to the result.
 func TestB1_WebhookDecodesItsBody(t *testing.T) {
 	const event = `{"order":1}`
 	zipped := compressed(t, event, gzipped)
@@ -113,7 +113,7 @@ func TestB1_WebhookLimitsStackedEncodings(t *testing.T) {
 	}
 }
 
-// B1: a decoder, which stops at the end of its value, leaves the whole body to the next function.
+// Each callback can read the whole body, even if the previous callback's decoder stopped before EOF.
 func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 	read := 0
 	decodes := func(r *http.Request) {
@@ -135,7 +135,7 @@ func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 	require.Equal(t, 4, read)
 }
 
-// B1: the events of two sources are two, though each counts from 1.
+// Events with the same ID but different sources are not duplicates.
 func TestB1_WebhookOfCloudEvents(t *testing.T) {
 	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, ID: inboxstore.CloudEventID})
@@ -165,7 +165,7 @@ func TestB1_WebhookOfCloudEvents(t *testing.T) {
 	}
 }
 
-// B1: a library's function that reads the request works in each of the configuration's functions.
+// Every callback can read the original request body, as third-party libraries expect.
 func TestB1_WebhookFunctionsReadTheRequest(t *testing.T) {
 	read := 0
 	sent := compressed(t, "id=evt_1", gzipped)

@@ -16,14 +16,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// away is a store whose database is.
+// away is a store whose database is unavailable.
 type away struct{ *inboxstore.Memory }
 
 func (away) AcceptOwn(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error) {
 	return nil, errors.New("connection refused")
 }
 
-// B1: each request gets the answer that tells its sender what to do.
+// The response tells the sender whether to retry the request.
 func TestB1_WebhookAnswers(t *testing.T) {
 	memory := inboxstore.NewMemory(uow.NewMemory())
 	config := inboxstore.WebhookConfig{Consumers: []string{"billing", "audit"}, IDHeader: "Webhook-Id", MaxBody: 20}
@@ -73,7 +73,7 @@ func TestB1_WebhookAnswers(t *testing.T) {
 	}
 }
 
-// recording keeps what it was last given.
+// recording is a store that records the envelopes of the last call.
 type recording struct {
 	*inboxstore.Memory
 	last []inboxstore.Envelope
@@ -84,7 +84,8 @@ func (r *recording) AcceptOwn(ctx context.Context, envelopes ...inboxstore.Envel
 	return r.Memory.AcceptOwn(ctx, envelopes...)
 }
 
-// B1: an id out of the body, and an ordering key out of the request; a request that breaks off, or whose body has none, leaves nothing.
+// The ID can come from the body, and the ordering key from the request. An interrupted request or a
+// body without an ID stores nothing.
 func TestB1_WebhookIDFromTheBody(t *testing.T) {
 	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
@@ -122,8 +123,8 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 	require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
 }
 
-// B1, A2: an event that its sender repeats under a new id, which its body has as well, is the same event by its
-// idempotency key. It is not one that came with another body, which the sender would repeat for days.
+// An event that is resent with a new ID and body is a duplicate if its idempotency key matches.
+// Rejecting it as changed would make the sender retry for days.
 func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 	handler, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), inboxstore.WebhookConfig{
 		Consumers: []string{"billing"}, IDHeader: "Webhook-Id",
@@ -147,7 +148,7 @@ func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 	}
 }
 
-// D4: every fault at once, each with its field.
+// Webhook names all invalid fields in one error.
 func TestD4_WebhookConfigFaults(t *testing.T) {
 	_, err := inboxstore.Webhook(nil, inboxstore.WebhookConfig{MaxBody: -1, RetryAfter: 1})
 	for _, part := range []string{"Consumers is empty", "IDHeader and ID", "MaxBody is -1", "RetryAfter is 1ns", "store is nil"} {

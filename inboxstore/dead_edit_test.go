@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// B10: a database that refuses to change a dead message says why. The message is dead as before.
+// EditDead returns the database's error if the update fails.
 func TestB10_EditTellsTheErrorOfTheDatabase(t *testing.T) {
 	db := open(t)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))

@@ -12,10 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The defaults that the manual gives are those that a configuration gets.
+// The documented defaults match the code.
 func TestDocumentedDefaults(t *testing.T) {
 	var webhook WebhookConfig
-	_ = webhook.prepare() // names what has no default
+	_ = webhook.prepare() // the error only lists required fields
 	var delivery SubscriberConfig
 	delivery.setDefaults()
 	known := testutil.Defaults{

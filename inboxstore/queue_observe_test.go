@@ -20,8 +20,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// The runbook: messages of a consumer that was renamed, or that no process handles, are shown as well; no
-// other alert would tell of them.
+// The gauges include renamed consumers and those that no process handles. The runbook relies on this,
+// because no other alert covers their messages.
 func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 	db := open(t)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))

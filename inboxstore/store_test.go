@@ -24,7 +24,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// What every store promises is in tests/storetest; here is what it leaves open.
+// tests/storetest checks the behavior that all stores share. This file covers the rest.
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -37,7 +37,7 @@ func open(t *testing.T) *sql.DB {
 
 var key = inbox.Key{Consumer: "c", MessageID: "m"}
 
-// A6: the bound holds to the second, and a context that ends sooner ends the wait.
+// The wait ends exactly at its timeout, or earlier if the context is canceled.
 func TestA6_A17_MemoryWaitIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
@@ -97,9 +97,9 @@ func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 	require.ErrorContains(t, inboxstore.New(uow.New(uow.SQL(nil), dialect.Dialect{})).Validate(), "database is nil")
 }
 
-// D4: a store that somebody has forgotten to make, or whose fault he has overlooked, answers with an error that says what to do.
+// The methods of a nil, zero or misconfigured store return an error with a remedy.
 func TestD4_StoresThatWereNotMade(t *testing.T) {
-	silent := []string{"Complete", "NameConsumer", "SeenFormerly", "Close"} // these have nothing to do, or nothing to end
+	silent := []string{"Complete", "NameConsumer", "SeenFormerly", "Close"} // no-ops on such a store
 	for remedy, stores := range map[string][]any{
 		"inboxstore.New(work)":                  {(*inboxstore.Store)(nil), new(inboxstore.Store)},
 		"inboxstore.NewMemory(uow.NewMemory())": {(*inboxstore.Memory)(nil), new(inboxstore.Memory)},
@@ -122,7 +122,7 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 	}
 }
 
-// A17: what takes no transaction needs no unit of work: a test that only counts failures, say, goes without.
+// Methods that need no transaction, such as counting failures, work without a unit of work.
 func TestA17_MemoryWithoutAUnitOfWork(t *testing.T) {
 	m := inboxstore.NewMemory(nil)
 	key := inbox.Key{Consumer: "billing", MessageID: "1"}
@@ -157,11 +157,11 @@ func TestA17_MemoryWithoutAUnitOfWork(t *testing.T) {
 	require.ErrorContains(t, m.Bury(t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID}), remedy)
 }
 
-// No plain or zero argument stops the program, whatever the answer is.
+// No method panics on simple or zero arguments.
 func TestD4_StoresTakeEveryArgument(t *testing.T) {
 	db := open(t)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
-	older := dialect.SQLite // a dialect of an application's own, written for the first release, has no file for what came later
+	older := dialect.SQLite // a custom dialect from the first release lacks the newer files
 	older.SQL = os.DirFS("../dialect/testdata/first_release/sqlite")
 	for _, store := range []any{
 		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)), inboxstore.New(uow.New(uow.SQL(db), older)),
@@ -189,15 +189,15 @@ func TestA14_CheckSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// D1: a row that no state allows cannot be written, whoever writes it.
+// The database's constraints reject a row whose columns contradict its state.
 func TestD1_ConstraintsTieStateToColumns(t *testing.T) {
 	db := open(t)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	for table, rows := range map[string][]string{
 		`inbox_messages (consumer, message_id, state, receipt, lease_until)`: {
 			`('c', 'm', 'x', NULL, NULL)`,                                                       // no such state
-			`('c', 'm', 'p', 'r', NULL)`, `('c', 'm', 'p', NULL, 1)`, `('c', 'm', 'a', 'r', 1)`, // a lease that nobody holds
-			`('c', 'm', 'l', NULL, 1)`, `('c', 'm', 'l', 'r', NULL)`, // a lease without a holder, or without an end
+			`('c', 'm', 'p', 'r', NULL)`, `('c', 'm', 'p', NULL, 1)`, `('c', 'm', 'a', 'r', 1)`, // lease columns on a row that is not leased
+			`('c', 'm', 'l', NULL, 1)`, `('c', 'm', 'l', 'r', NULL)`, // a lease without a token or an expiry
 		},
 		`inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, receipt, lease_until, last_error, finished_at)`: {
 			`('c', 't', 'm', 'p', '{}', 'x', NULL, NULL, NULL, NULL, NULL)`,

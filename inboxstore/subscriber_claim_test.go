@@ -17,7 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// B4: a store that cannot know whose message it gets does not take it for handled: the handler would never see it.
+// A store on another unit of work cannot recognize the claimed message. It must not report a
+// duplicate, or the handler would never run.
 func TestB4_MessageOfAStoreOnAnotherUnitOfWork(t *testing.T) {
 	db, err := sqlx.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)

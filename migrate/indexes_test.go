@@ -70,8 +70,8 @@ func requireMissing(t *testing.T, db *sql.DB, d dialect.Dialect, n int) {
 	require.Len(t, missing, n, missing)
 }
 
-// D3: the index on the age of handled messages is built, and taken back, while a service is at work, whose transactions
-// wait for nothing; and where a build was interrupted before.
+// The index on the age of processed messages is built and dropped without blocking a running service,
+// also after an interrupted build.
 func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 	for _, names := range []dialect.Names{{}, {Schema: "app", Inbox: "taken"}} {
 		t.Run(names.Schema, func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 				built := make(chan error, 1)
 				go func() { built <- migrate.BuildIndexes(t.Context(), db, d) }()
 				awaitBuild(t, another)
-				requireMissing(t, another, d, 0) // else somebody would drop it
+				requireMissing(t, another, d, 0) // reporting an index that is being built would get it dropped
 				before := handled.Load()
 				require.Eventually(t, func() bool { return handled.Load() > before+100 }, time.Minute, time.Millisecond, "others wait")
 				require.NoError(t, slow.Commit())
@@ -154,7 +154,8 @@ func awaitBuild(t *testing.T, db *sql.DB) {
 	require.Eventually(t, func() bool { return waits(t, db) }, time.Minute, time.Millisecond)
 }
 
-// D3: migrations are taken back as far as the tables stay, and by the release that has brought them.
+// BackTo reverts migrations down to version 1, which keeps the tables. It fails if a newer release has
+// migrated them.
 func TestD3_BackToAnyVersion(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
@@ -179,7 +180,7 @@ func TestD3_BackToAnyVersion(t *testing.T) {
 	})
 }
 
-// D3: a service starts, whatever goes on at the tables; and later migrations do not wait for the index.
+// Locks on the inbox table do not block startup, and later migrations do not wait for the index.
 func TestD3_IndexKeepsNoServiceFromStarting(t *testing.T) {
 	for name, c := range map[string]struct{ before, setting string }{
 		"rows that are written":         {`INSERT INTO inbox_messages (consumer, message_id) VALUES ('slow', 'order')`, ""},
@@ -206,7 +207,7 @@ func TestD3_IndexKeepsNoServiceFromStarting(t *testing.T) {
 	}
 }
 
-// D3: a large table is left to BuildIndexes, even if nobody uses it.
+// Up leaves the index of a large table to BuildIndexes, even if the table is idle.
 func TestD3_IndexOfALargeTableIsBuiltLater(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
@@ -217,7 +218,7 @@ func TestD3_IndexOfALargeTableIsBuiltLater(t *testing.T) {
 	require.Equal(t, withBTree, read(t, db, byAge))
 }
 
-// D3: tables further along the search_path are somebody else's.
+// Tables in later schemas of search_path belong to another service and must not change.
 func TestD3_IndexesBesideANeighbour(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
 	public := open(t, "postgres", dsn, 1)
@@ -236,7 +237,7 @@ func TestD3_IndexesBesideANeighbour(t *testing.T) {
 	require.Equal(t, before, read(t, public, neighbours))
 }
 
-// D3: each partition has the index, also one that came later.
+// Every partition gets the index, including a partition that is added later.
 func TestD3_IndexesOfAPartitionedInbox(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
@@ -258,12 +259,11 @@ func TestD3_IndexesOfAPartitionedInbox(t *testing.T) {
 	back()
 	text, err := migrate.Print(dialect.Postgres)
 	require.NoError(t, err)
-	execute(t, db, text[strings.Index(text, "-- 00002_"):]) // by a tool of the owner's own
+	execute(t, db, text[strings.Index(text, "-- 00002_"):]) // as an external migration tool would
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	back()
 }
 
-// D3: several processes that start at the same moment on tables of the first release build one index, by whichever way.
 // A snapshot can still contain an index that another session has dropped. The open transaction forces that.
 func TestD3_IndexThatWasJustDroppedIsNotDroppedAgain(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
@@ -278,6 +278,7 @@ func TestD3_IndexThatWasJustDroppedIsNotDroppedAgain(t *testing.T) {
 	require.Contains(t, statements[0], "CREATE INDEX")
 }
 
+// Processes that start concurrently on the first release's tables build only one index.
 func TestD3_IndexesByManyAtOnce(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
 	db := open(t, "postgres", dsn, 1)
@@ -298,7 +299,7 @@ func TestD3_IndexesByManyAtOnce(t *testing.T) {
 	requireMissing(t, open(t, "postgres", dsn+"&quote_all_identifiers=on", 1), dialect.Postgres, 0)
 }
 
-// D3: an owner's own indexes stay, and one that serves is enough.
+// User-defined indexes are preserved. If such an index is equivalent, the migration builds no other.
 func TestD3_IndexesOfTheOwnersOwn(t *testing.T) {
 	for name, c := range map[string]struct{ index, left string }{
 		"of the same use":         {`CREATE INDEX mine ON inbox_messages (recorded_at)`, "inbox_messages_age brin, mine btree"},
@@ -319,7 +320,7 @@ func TestD3_IndexesOfTheOwnersOwn(t *testing.T) {
 	}
 }
 
-// D3: a tool of the user's own takes the step back by the file, in any schema, and as the file lies in the repository.
+// An external tool can run the down migration, from migrate.FS with a custom schema or from the unmodified file.
 func TestD3_OneStepBackByTheFile(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	execute(t, db, `CREATE SCHEMA app`)
@@ -345,7 +346,7 @@ func TestD3_OneStepBackByTheFile(t *testing.T) {
 	}
 }
 
-// D3: a later release may have another index in the place of ours, and this one is the release before then.
+// A newer release may have replaced the index, so this release does not rebuild it on a newer schema.
 func TestD3_IndexThatALaterReleaseReplaces(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	require.NoError(t, migrate.Up(t.Context(), db, next(t, dialect.Postgres, "00098_later.sql", `SELECT 1;`)))
@@ -358,12 +359,12 @@ func TestD3_IndexThatALaterReleaseReplaces(t *testing.T) {
 	}
 }
 
-// D3: a role with all rights on the rows, which had nothing to migrate, starts on tables of the first release, too.
+// A role that can change rows but not create indexes can still start on the first release's tables.
 func TestD3_IndexThatARoleMayNotBuild(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
 	address, err := url.Parse(dsn)
 	require.NoError(t, err)
-	role := "service_" + strings.Trim(address.Path, "/") // roles belong to the server
+	role := "service_" + strings.Trim(address.Path, "/") // role names are shared by all databases of a server
 	owner := open(t, "postgres", dsn, 1)
 	require.NoError(t, migrate.Up(t.Context(), owner, first(t, dialect.Postgres)))
 	execute(t, owner, `REVOKE CREATE ON SCHEMA public FROM PUBLIC`) // the default since Postgres 15

@@ -28,11 +28,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// database opens one and the same database as often as a test likes.
+// database describes a database engine. locate returns a DSN that a test can open repeatedly.
 type database struct {
 	name    string
 	dialect dialect.Dialect
-	tables  string // lists tables and indexes, in SQL
+	tables  string // a query that lists the tables and indexes
 	locate  func(t *testing.T) (driver, dsn string)
 }
 
@@ -83,7 +83,7 @@ func each(t *testing.T, run func(t *testing.T, d database)) {
 	}
 }
 
-// A pool of one is enough, so a lock that wants another connection would wait for ever.
+// The pool has one connection, so the test hangs if the migration lock needs a second.
 func TestD3_UpTwiceAndDown(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
@@ -109,7 +109,7 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 	})
 }
 
-// Several processes, each with a pool of its own, migrate at the same time.
+// Separate pools simulate processes that migrate concurrently.
 func TestD3_ManyAtOnce(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
@@ -134,7 +134,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 	})
 }
 
-// What is printed, for a tool of the user's own, makes the same tables as Up.
+// The SQL that Print returns for external tools creates the same tables as Up.
 func TestD3_PrintMakesTheSameTables(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
@@ -158,7 +158,7 @@ func TestD2_OtherNames(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
 		db := open(t, driver, dsn, 1)
-		names := dialect.Names{Inbox: "order", Stored: "table", Failures: "from", Outbox: "select", Version: "app_version"} // keywords, too
+		names := dialect.Names{Inbox: "order", Stored: "table", Failures: "from", Outbox: "select", Version: "app_version"} // includes SQL keywords
 		other := d.dialect.WithNames(names)
 		require.NoError(t, migrate.Up(t.Context(), db, other))
 		require.NoError(t, check(t, db, other))
@@ -171,11 +171,11 @@ func TestD2_OtherNames(t *testing.T) {
 	})
 }
 
-// D3: a dialect that was made by hand migrates as it always did: nothing is asked that only ours can answer.
+// Migrating a custom dialect runs no query that only the built-in dialects support.
 func TestD3_DialectMadeByHand(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	byHand := dialect.Postgres
-	byHand.Name = string(goose.DialectAuroraDSQL) // speaks Postgres
+	byHand.Name = string(goose.DialectAuroraDSQL) // compatible with Postgres
 	for range 2 {
 		require.NoError(t, migrate.Up(t.Context(), db, byHand))
 		require.NoError(t, check(t, db, byHand))
@@ -202,7 +202,7 @@ func TestD2_OtherSchema(t *testing.T) {
 	require.NoError(t, migrate.Down(t.Context(), db, d))
 	require.Error(t, check(t, db, d))
 
-	// What is printed has quotes; goose writes none.
+	// Print quotes the schema name, but goose does not.
 	reserved := dialect.Postgres.WithNames(dialect.Names{Schema: "order"})
 	require.ErrorContains(t, migrate.Up(t.Context(), db, reserved), "reserved word")
 	text, err := migrate.Print(reserved)
@@ -211,7 +211,7 @@ func TestD2_OtherSchema(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, check(t, db, reserved))
 
-	// The connection's search path decides where no schema is named.
+	// Without a configured schema, the connection's search_path selects it.
 	address, err := url.Parse(dsn)
 	require.NoError(t, err)
 	parameters := address.Query()
@@ -256,12 +256,12 @@ func TestD4_FaultsAreReportedBeforeAnythingRuns(t *testing.T) {
 	require.ErrorContains(t, migrate.Up(t.Context(), nil, dialect.SQLite), "the database is nil")
 }
 
-// D3: a role that may not migrate is told so at once.
+// A role without the privileges to migrate gets an error immediately.
 func TestD3_RolesThatMayNotMigrate(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
 	address, err := url.Parse(dsn)
 	require.NoError(t, err)
-	role := "visitor_" + strings.Trim(address.Path, "/") // roles belong to the server
+	role := "visitor_" + strings.Trim(address.Path, "/") // role names are shared by all databases of a server
 	owner := open(t, "postgres", dsn, 2)
 	_, err = owner.Exec(`CREATE ROLE ` + role + ` LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`)
 	require.NoError(t, err)

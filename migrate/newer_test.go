@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// next is the dialect of a release to come, which has one migration more.
+// next returns d with one more migration, to simulate a future release.
 func next(t *testing.T, d dialect.Dialect, name, up string) dialect.Dialect {
 	files := fstest.MapFS{name: {Data: []byte("-- +goose Up\n" + up + "\n-- +goose Down\nSELECT 1;\n")}}
 	old, err := fs.Glob(d.Migrations, "*.sql")
@@ -31,8 +31,8 @@ func next(t *testing.T, d dialect.Dialect, name, up string) dialect.Dialect {
 	return d
 }
 
-// In a rolling deployment, and after one that was taken back, processes of the release before start on
-// tables that a newer one has migrated. They are refused only where the tables lack what they need.
+// During a rolling deployment or after a rollback, the previous release starts on newer tables.
+// Startup fails only if those tables lack something that it needs.
 func TestD3_ReleaseBeforeOnNewerTables(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
@@ -66,7 +66,7 @@ func TestD3_ReleaseBeforeOnNewerTables(t *testing.T) {
 	})
 }
 
-// A column that is missing is found at the start, not by the first message that needs it.
+// A missing column is detected at startup, before a message needs it.
 func TestD3_EveryColumnIsProbed(t *testing.T) {
 	lists := map[string]string{
 		dialect.SQLite.Name:   `SELECT t.name, c.name FROM sqlite_master AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table' AND t.name NOT LIKE 'sqlite_%'`,
@@ -85,7 +85,7 @@ func TestD3_EveryColumnIsProbed(t *testing.T) {
 		for _, column := range columns(t, db, lists[d.dialect.Name]) {
 			store, ours := stores[column[0]]
 			if !ours {
-				continue // the version, and goose's own
+				continue // the version table and goose's history table
 			}
 			rename := func(from, to string) {
 				_, err := db.Exec(`ALTER TABLE ` + column[0] + ` RENAME COLUMN ` + from + ` TO ` + to)

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// failed gives the one finding of check that is not ok.
+// failed returns the first failed finding of the check command.
 func failed(t *testing.T, r result) map[string]any {
 	t.Helper()
 	require.Equal(t, exitFailed, r.code, r.stderr)
@@ -25,7 +25,7 @@ func failed(t *testing.T, r result) map[string]any {
 	return nil
 }
 
-// A14: on SQLite, each fault is found under its name, with cause and remedy, and nothing is changed.
+// The check command reports each problem with its name, cause and remedy, and changes nothing.
 func TestA14_CheckOnSQLite(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "test.db")
 	e := environment{"WATERMILL_INBOX_DSN": file}
@@ -61,7 +61,7 @@ func TestA14_CheckOnSQLite(t *testing.T) {
 	require.Equal(t, "outbox", failed(t, e.run(t, "check", "--json"))["check"])
 }
 
-// A14: a retention that is not longer than the retries is found.
+// The check fails if the retention does not exceed the retry horizon.
 func TestA14_CheckRetention(t *testing.T) {
 	e := migrated(t)
 	f := failed(t, e.run(t, "check", "--retry-horizon", "8d", "--json"))

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
-// At a terminal a destructive command asks, and only the whole word yes is a yes.
+// At a terminal, a destructive command asks for confirmation and accepts only the full word "yes".
 func TestConfirmAsksAtATerminal(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 1)

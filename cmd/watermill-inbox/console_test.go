@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 )
 
-// serveConsole runs the command until end is called. Flags that come later count.
+// serveConsole runs the console command until end is called. args can override --listen.
 func serveConsole(t *testing.T, e environment, args ...string) (address string, end func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -33,7 +33,7 @@ func serveConsole(t *testing.T, e environment, args ...string) (address string, 
 	}
 }
 
-// E7: the page is served on this machine, ends with its context, and goes nowhere else without a login.
+// The console stops when its context is canceled. Without authentication, it listens only on loopback addresses.
 func TestE7_Console(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 1)
@@ -51,7 +51,7 @@ func TestE7_Console(t *testing.T) {
 	require.Contains(t, r.stderr, "--read-only")
 }
 
-// E7: without a login the page is there for this machine's names only, wherever it listens on this machine.
+// Without authentication, the console accepts only loopback names in the Host header.
 func TestE7_ConsoleKnowsItsNames(t *testing.T) {
 	page := server.LoopbackOnly(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	for host, status := range map[string]int{
@@ -77,7 +77,7 @@ func TestE7_ConsoleKnowsItsNames(t *testing.T) {
 	}
 }
 
-// E7: with a login before it the page is there for whom the proxy names.
+// Behind an authenticating proxy, the console requires the user header and takes the user's name from it.
 func TestE7_ConsoleKnowsWhoAsks(t *testing.T) {
 	request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
 	require.False(t, server.ConsoleConfig{ReadOnly: true}.Access(request).Replay)

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Only migrate up makes a database file, whatever form its address has; the others say what to do.
+// Only "migrate up" creates a SQLite file, for any form of DSN. The other commands fail with a remedy.
 func TestOnlyMigrateUpMakesAFile(t *testing.T) {
 	directory := t.TempDir()
 	t.Chdir(directory)

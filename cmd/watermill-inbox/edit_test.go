@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// B10: a dead message goes again with another payload or metadata, and stays readable as it was.
+// An edit replays a dead message with a new payload or metadata. The original version stays readable.
 func TestB10_Edit(t *testing.T) {
 	e := migrated(t)
 	e["USER"] = "ann"

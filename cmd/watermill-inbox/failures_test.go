@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// B9: failures are counted by what they have in common, and a group is listed, replayed and requeued by that.
+// Similar failures are grouped, and --group selects a group to list, replay or requeue.
 func TestB9_Failures(t *testing.T) {
 	e := migrated(t)
 	e.use(t, func(db *database.DB) {
@@ -36,7 +36,7 @@ func TestB9_Failures(t *testing.T) {
 	require.Equal(t, map[string]any{"asked": 3.0, "changed": 3.0}, e.json(t, append([]string{"inbox", "replay", "--yes"}, group...)...))
 	require.Len(t, seqs(e.json(t, "inbox", "list")), 1)
 
-	// What is shown of an error is what --group takes, whatever white space it has.
+	// --group accepts the error as it was printed, even if the original has unusual white space.
 	e.use(t, func(db *database.DB) {
 		require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{Consumer: "mailing", MessageID: "m", Topic: "orders", Error: "no address:\torder\u00a017"}))
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// B8: the command line tells what became of a message, by its id and by its idempotency key.
+// The find command reports a message's state, given its ID or idempotency key.
 func TestB8_Find(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 1)
@@ -50,7 +50,8 @@ func TestB8_Find(t *testing.T) {
 	}
 }
 
-// A11, B8: a message whose id or key cannot be kept is dead under another id. Who looks for its own is given the command that lists it.
+// A message with an invalid ID or key is stored as dead under another ID. A search for the original ID
+// prints the command that lists such messages.
 func TestA11_FindLeadsToMessagesWithAnUnusableID(t *testing.T) {
 	e := migrated(t)
 	long := strings.Repeat("x", inbox.MaxID+1)

@@ -22,16 +22,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// wait bounds what must happen at some time; nothing is concluded from how long it takes.
+// wait is a generous deadline for expected events, not a timing assertion.
 const wait = 30 * time.Second
 
 type broker struct{ err error }
 
 func (b *broker) Ping(context.Context) error { return b.err }
 
-// D5: readiness follows the database and the broker, liveness neither; and the answers name no address.
+// Readiness depends on the database and the broker, but liveness does not. Responses reveal no address.
 func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while the database, which has 2 s to answer, works
+	synctest.Test(t, func(t *testing.T) { // the fake clock keeps the 2 s database timeout from expiring
 		e := migrated(t)
 		e.deadOutbox(t, "orders", 2)
 		e.use(t, func(db *database.DB) {
@@ -71,7 +71,8 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 	})
 }
 
-// D5, D6: while its broker is away the forwarder runs on, logs no secret, and ends with its context.
+// D5, D6: while the broker is unavailable, the forwarder keeps running and logs no secrets. It stops
+// when its context is canceled.
 func TestD5_ForwardSurvivesABrokerThatIsAway(t *testing.T) {
 	e := migrated(t)
 	t.Run("and says so although there is nothing to publish", func(t *testing.T) { forwardWithoutBroker(t, e) })
@@ -112,7 +113,7 @@ func (b *safeBuffer) String() string {
 	return b.buffer.String()
 }
 
-// --publish-timeout is the bound, also where it is longer than the publisher's own.
+// --publish-timeout applies even if it exceeds the publisher's default confirmation timeout.
 func TestForwardWaitsForAConfirmationAsLongAsItIsTold(t *testing.T) {
 	c := server.ForwardConfig{ForwarderConfig: outboxstore.ForwarderConfig{PublishTimeout: time.Hour}}
 	require.Equal(t, time.Hour, c.Publisher().ConfirmTimeout)

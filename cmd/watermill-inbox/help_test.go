@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
-// Somebody who has never seen the program finds from its help alone how to name the database, and where to ask for a message.
+// The help shows a new user how to select the database and find a message.
 func TestHelpIntroducesTheProgram(t *testing.T) {
 	e := environment{}
 	help := e.ok(t, "--help")
@@ -23,7 +23,7 @@ func TestHelpIntroducesTheProgram(t *testing.T) {
 	require.NotContains(t, find, "--table-inbox", "cobra's template has changed: see usageTemplate")
 }
 
-// Every example in the help is a command line that the program takes.
+// Every example in the help is a valid command line.
 func TestExamplesOfTheHelpAreCommandLines(t *testing.T) {
 	words := regexp.MustCompile(`"[^"]*"|\S+`)
 	found := 0

@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// B7: dead messages are listed and read by the command line.
 func TestB7_InboxListAndShow(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 2)
@@ -32,7 +31,7 @@ func TestB7_InboxListAndShow(t *testing.T) {
 	require.Equal(t, exitFailed, e.run(t, "inbox", "show", "99").code)
 }
 
-// B6: messages that fail and are not dead are listed by their own state.
+// "--state failing" lists messages that have failed but are not dead.
 func TestB6_InboxListsFailing(t *testing.T) {
 	e := migrated(t)
 	e.use(t, func(db *database.DB) {
@@ -48,7 +47,7 @@ func TestB6_InboxListsFailing(t *testing.T) {
 	require.Empty(t, seqs(e.json(t, "inbox", "list")))
 }
 
-// B7: replay and discard change exactly what was named or selected, after they have said so.
+// Replay and discard ask for confirmation, and change only the selected messages.
 func TestB7_InboxReplayAndDiscard(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 3)
@@ -70,7 +69,7 @@ func TestB7_InboxReplayAndDiscard(t *testing.T) {
 	require.Contains(t, e.ok(t, "stats", "--consumer", "billing"), "\nbilling ")
 }
 
-// B7: messages that wait for their next try are listed with its time, shown, tried at once, and given up.
+// Retrying messages are listed with their due time. They can be shown, retried immediately or given up.
 func TestB7_InboxRetryAndGiveUp(t *testing.T) {
 	e := migrated(t)
 	e.use(t, func(db *database.DB) {

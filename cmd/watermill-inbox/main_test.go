@@ -21,13 +21,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// result is what a command line gave.
+// result holds a command's exit code and output.
 type result struct {
 	code           int
 	stdout, stderr string
 }
 
-// environment runs command lines in this process, with an environment of the test's own.
+// environment holds the environment variables for commands that run in the test process.
 type environment map[string]string
 
 func (e environment) run(t *testing.T, args ...string) result {
@@ -38,7 +38,7 @@ func (e environment) run(t *testing.T, args ...string) result {
 	return result{code, stdout.String(), stderr.String()}
 }
 
-// ok runs a command line that must succeed, and gives its output.
+// ok runs a command that must succeed, and returns its standard output.
 func (e environment) ok(t *testing.T, args ...string) string {
 	t.Helper()
 	r := e.run(t, args...)
@@ -59,7 +59,7 @@ func decode(t *testing.T, text string) map[string]any {
 	return v
 }
 
-// migrated makes a SQLite database with the tables.
+// migrated creates a migrated SQLite database and returns an environment that selects it.
 func migrated(t *testing.T) environment {
 	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "test.db")}
 	e.ok(t, "migrate", "up")
@@ -73,7 +73,7 @@ func (e environment) use(t *testing.T, fn func(*database.DB)) {
 	require.NoError(t, database.With(t.Context(), app, func(_ context.Context, db *database.DB) error { fn(db); return nil }))
 }
 
-// exec runs a statement on the database itself.
+// exec runs a SQL statement directly on the database.
 func (e environment) exec(t *testing.T, statement string) {
 	t.Helper()
 	e.use(t, func(db *database.DB) {
@@ -82,7 +82,7 @@ func (e environment) exec(t *testing.T, statement string) {
 	})
 }
 
-// deadOutbox makes dead rows 0 to n-1 of a topic.
+// deadOutbox inserts n dead outbox messages, with IDs numbered from 0.
 func (e environment) deadOutbox(t *testing.T, topic string, n int) {
 	t.Helper()
 	e.use(t, func(db *database.DB) {
@@ -97,7 +97,7 @@ func (e environment) deadOutbox(t *testing.T, topic string, n int) {
 	})
 }
 
-// deadInbox makes dead messages 0 to n-1 of a consumer.
+// deadInbox inserts n dead inbox messages, with IDs numbered from 0.
 func (e environment) deadInbox(t *testing.T, consumer string, n int) {
 	t.Helper()
 	e.use(t, func(db *database.DB) {
@@ -110,7 +110,7 @@ func (e environment) deadInbox(t *testing.T, consumer string, n int) {
 	})
 }
 
-// seqs are the numbers in a list.
+// seqs returns the message numbers in the JSON output of a list command.
 func seqs(list map[string]any) (found []string) {
 	for _, m := range list["messages"].([]any) {
 		found = append(found, fmt.Sprintf("%.0f", m.(map[string]any)["seq"]))

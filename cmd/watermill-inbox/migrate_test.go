@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 )
 
-// The tables come and go by the command line, and status says by its exit code what there is.
+// The migrate commands create and drop the tables. The exit code of "status" reports whether they are usable.
 func TestMigrateUpStatusDown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "new file?#%20.db")
 	e := environment{"WATERMILL_INBOX_DSN": file}
@@ -52,7 +52,7 @@ func TestMigrateUpStatusDown(t *testing.T) {
 	require.Nil(t, decode(t, r.stdout)["version"])
 }
 
-// What is printed carries the names that were given, and needs no database.
+// "migrate print" uses the configured table names and needs no database.
 func TestMigratePrint(t *testing.T) {
 	e := environment{}
 	text := e.ok(t, "migrate", "print", "--dialect", "postgres", "--schema", "app", "--table-outbox", "out")
@@ -67,7 +67,6 @@ func TestMigratePrint(t *testing.T) {
 	require.Equal(t, exitUsage, e.run(t, "migrate", "print", "--dialect", "sqlite", "--schema", "app").code, "SQLite has none")
 }
 
-// The names of the tables come from the environment, too.
 func TestTableNamesFromTheEnvironment(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "a.db"), "WATERMILL_INBOX_TABLE_OUTBOX": "out"}
 	e.ok(t, "migrate", "up")

@@ -17,7 +17,7 @@ func TestAddressesOfMySQL(t *testing.T) {
 		"app:s@fe@tcp(db.example:3306)/shop?charset=utf8mb4":         "app:s@fe@tcp(db.example:3306)/shop?charset=utf8mb4&timeout=10s",
 		"app@unix(/run/mysqld/mysqld.sock)/shop":                     "app@unix(/run/mysqld/mysqld.sock)/shop?timeout=10s",
 		"app:hun/t?r@tcp4(db.example:3306)/shop?loc=Europe%2FBerlin": "app:hun/t?r@tcp4(db.example:3306)/shop?loc=Europe%2FBerlin&timeout=10s",
-		"app:p://w@/shop":             "app:p://w@tcp(127.0.0.1:3306)/shop?timeout=10s", // the server of this machine
+		"app:p://w@/shop":             "app:p://w@tcp(127.0.0.1:3306)/shop?timeout=10s", // defaults to the local server
 		"app@tcp/shop":                "app@tcp(127.0.0.1:3306)/shop?timeout=10s",
 		"@tcp4(db.example:3306)/shop": "tcp4(db.example:3306)/shop?timeout=10s",
 		"mysql://app:hun%2Ft%3Fr@db.example/shop/?loc=Europe/Berlin&time_zone='%2B02:00'": "app:hun/t?r@tcp(db.example:3306)/shop?loc=Europe%2FBerlin&timeout=10s&time_zone=%27%2B02%3A00%27",

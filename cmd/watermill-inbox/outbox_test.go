@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Every filter selects, and --json has every field under its documented name.
+// Each filter narrows the list, and --json uses the documented field names.
 func TestOutboxListFilters(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 3)
@@ -33,7 +33,6 @@ func TestOutboxListFilters(t *testing.T) {
 	require.Equal(t, exitUsage, e.run(t, "outbox", "list", "--older-than", "x").code)
 }
 
-// D6: a payload is shown by show alone, and there only on request.
 func TestD6_OutboxShowsPayloadOnlyOnRequest(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 1)
@@ -47,7 +46,7 @@ func TestD6_OutboxShowsPayloadOnlyOnRequest(t *testing.T) {
 	require.Equal(t, exitUsage, e.run(t, "outbox", "show").code)
 }
 
-// What is empty is left out; a text of "0" is not.
+// The output omits empty fields, but not a text field whose value is "0".
 func TestOutboxShowsTextThatIsZero(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "0", 1)
@@ -57,7 +56,7 @@ func TestOutboxShowsTextThatIsZero(t *testing.T) {
 	require.NotContains(t, out, "tenant:")
 }
 
-// D6: a row's text cannot write to the terminal: no control characters, no turned direction.
+// Control characters and bidirectional overrides in a row never reach the terminal.
 func TestD6_TextOfRowsIsCleaned(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 1)
@@ -75,7 +74,7 @@ func TestD6_TextOfRowsIsCleaned(t *testing.T) {
 	require.Equal(t, 2, strings.Count(e.ok(t, "outbox", "list"), "\n"), "a row is a line")
 }
 
-// B7, C5: requeue and discard change exactly what was named or selected, after they have said so.
+// B7, C5: requeue and discard ask for confirmation, and change only the selected messages.
 func TestOutboxRequeueAndDiscard(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 3)
@@ -107,7 +106,7 @@ func without(m map[string]any, key string) map[string]any {
 	return m
 }
 
-// A18: purge deletes what is older than it was told, and nothing else.
+// The purge command deletes only messages that are older than the given age.
 func TestA18_Purge(t *testing.T) {
 	e := migrated(t)
 	const old = database.PurgeChunk + 200
@@ -137,7 +136,7 @@ func TestA18_PurgeEndsAfterAPartialChunk(t *testing.T) {
 	}
 }
 
-// C5: what waits for a later time is published now, and nothing else is touched.
+// "outbox retry" makes scheduled messages due immediately, and skips those that are already due.
 func TestC5_OutboxRetry(t *testing.T) {
 	e := migrated(t)
 	e.use(t, func(db *database.DB) {

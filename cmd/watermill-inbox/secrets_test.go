@@ -17,7 +17,7 @@ import (
 
 const password = "hunter%202" // "hunter 2"
 
-// D6: no connection string and no password gets out, whatever is done with it.
+// No command prints a connection string or password, even after a usage error.
 func TestD6_SecretsAreNeverShown(t *testing.T) {
 	const (
 		postgres = "postgres://me:" + password + "@127.0.0.1:1/nowhere"
@@ -55,7 +55,7 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 	require.Contains(t, r.stderr, "WATERMILL_INBOX_BATCH is invalid; use an integer")
 	require.NotContains(t, r.stderr, "hunter")
 
-	long := "amqp://me:hunter" + strings.Repeat("2", 64) + "@x" // it is cut before its host
+	long := "amqp://me:hunter" + strings.Repeat("2", 64) + "@x" // truncated before the host in error messages
 	e = migrated(t)
 	e["WATERMILL_INBOX_AMQP_URL"] = "amqp://127.0.0.1:1/"
 	for _, args := range [][]string{
@@ -69,7 +69,7 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 	}
 }
 
-// hangsUp gives the address of a server that ends every connection at once.
+// hangsUp returns the address of a server that closes every connection immediately.
 func hangsUp(t *testing.T) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -91,7 +91,7 @@ func hangsUp(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// The exit code tells a wrong command line, which has done nothing, from a failure.
+// The exit code distinguishes a usage error, which changes nothing, from a failure.
 func TestExitCodes(t *testing.T) {
 	e := environment{}
 	for _, args := range [][]string{
@@ -109,8 +109,8 @@ func TestExitCodes(t *testing.T) {
 	require.Contains(t, e.ok(t, "completion", "bash"), "watermill-inbox")
 }
 
-// D6: an error of a driver may hold the password in any form, and so may one about an address that the
-// program was not told of.
+// Passwords are redacted in every encoding that a driver's error may use, and in URLs that were never
+// added to the Redactor.
 func TestD6_RedactHidesEveryForm(t *testing.T) {
 	var told secrets.Redactor
 	told.Add("postgres://me:p%20w%2F1@host/x?password=other")

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
 )
 
-// forwardSettings gives what forward would work with: the settings that differ from their defaults.
+// forwardSettings loads the settings of the forward command and returns those that were set.
 func (e environment) forwardSettings(t *testing.T, args ...string) (map[string]string, error) {
 	t.Helper()
 	app := &cli.App{Getenv: func(name string) string { return e[name] }}
@@ -38,7 +38,7 @@ amqp-url: amqp://guest:guest@rabbit.example/
 listen: ":9464"
 `
 
-// However editors, web pages and chats leave a file, it gives the same settings.
+// Encoding and formatting changes from editors or copy and paste do not change the settings.
 func TestSettingsFileMayBeSavedInOtherWays(t *testing.T) {
 	want := map[string]string{"dsn": "postgres://app:p$w%40d@db.example/shop", "amqp-url": "amqp://guest:guest@rabbit.example/", "listen": ":9464"}
 	wide := func(text string, low, high int) string {
@@ -101,7 +101,7 @@ func TestSettingsFileMayBeSavedInOtherWays(t *testing.T) {
 	}
 }
 
-// What may mean several things, or nothing, is refused with its line and what to do; the values are never shown.
+// An ambiguous or invalid setting is rejected with its line number and a remedy. Errors never show the values.
 func TestFaultsOfASettingsFileAreNamed(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "app.yaml")
 	for text, faults := range map[string][]string{
@@ -173,7 +173,7 @@ func TestErrorsOfAWrongSettingsFileAreLimited(t *testing.T) {
 	}
 }
 
-// A value may come with the end of line of the file that held it, or with quotes that nobody took off.
+// Surrounding white space and quotes are removed from an environment variable's value.
 func TestVariablesMayBeWrapped(t *testing.T) {
 	const dsn = "postgres://app:p$w%40d@db.example/shop"
 	for _, value := range []string{dsn, dsn + "\n", `"` + dsn + `"`, "'" + dsn + "' ", " " + dsn} {
@@ -186,7 +186,7 @@ func TestVariablesMayBeWrapped(t *testing.T) {
 	require.Equal(t, `"`, got["owner"])
 }
 
-// A reference to a variable is refused wherever it comes from; any other dollar sign stays.
+// An unexpanded variable reference is rejected in any source of settings. Other dollar signs are preserved.
 func TestReferencesAreNotTakenForValues(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, value := range []string{"${DATABASE_URL}", "$DATABASE_URL", "$(DATABASE_URL)", "${DATA}/app.db", "postgres://${HOST}/app", "file:${DATA}.db"} {

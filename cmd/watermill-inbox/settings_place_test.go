@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq"
 )
 
-// A value that cannot be used is refused by the place where it stands, and with what can be used.
+// The error for an invalid value names its source and describes the valid values.
 func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	long := strings.Repeat("x", 256)
 	const name, number = `is "Bad"; use lower-case letters`, "must be "
@@ -60,7 +60,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "app.yaml")
 	database := migrated(t)["WATERMILL_INBOX_DSN"]
-	forward.InheritedFlags() // puts those of every command among its own
+	forward.InheritedFlags() // merges the global flags into forward.Flags
 	forward.Flags().VisitAll(func(flag *pflag.Flag) {
 		if flag.Annotations[config.EnvAnnotation] == nil {
 			return
@@ -100,7 +100,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	require.Contains(t, environment{"WATERMILL_INBOX_CONFIG": "none.yaml"}.run(t, "stats").stderr, "WATERMILL_INBOX_CONFIG: open none.yaml")
 }
 
-// Flags that are no settings are refused in the same words.
+// Invalid filter flags are reported in the same format as invalid settings.
 func TestRefusedFiltersAreNamed(t *testing.T) {
 	e := migrated(t)
 	for _, c := range []struct {
@@ -120,7 +120,7 @@ func TestRefusedFiltersAreNamed(t *testing.T) {
 	}
 }
 
-// check knows the database: it cannot say why a port is taken.
+// The error for a port in use does not suggest the check command, which only examines the database.
 func TestAddressThatIsTaken(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -134,18 +134,18 @@ func TestAddressThatIsTaken(t *testing.T) {
 	require.NotContains(t, r.stderr, "inbox check")
 }
 
-// Where 0 is out of bounds it stands for the default, that of the help.
+// For a setting that cannot be zero, 0 selects the default shown in the help.
 func TestZeroIsTheDefault(t *testing.T) {
 	got, err := environment{"WATERMILL_INBOX_BATCH": "0"}.forwardSettings(t, "--workers", "0", "--max-rejections=0")
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{"batch": "200", "workers": "100", "max-rejections": "0"}, got)
 	e := migrated(t)
-	e["WATERMILL_INBOX_LISTEN"] = "9465" // ends it, after the others were checked
+	e["WATERMILL_INBOX_LISTEN"] = "9465" // invalid, so the command exits after validating the other settings
 	r := e.run(t, "forward", "--amqp-url", "amqp://127.0.0.1:1/", "--poll=0", "--lease=0", "--publish-timeout=0", "--drain-timeout=0", "--batch=0")
 	require.Contains(t, r.stderr, "use HOST:PORT")
 }
 
-// The publisher refuses each message whose exchange or routing key is longer.
+// MaxNameLength matches the publisher's limit for exchange names and routing keys.
 func TestLongestNameIsThePublishers(t *testing.T) {
 	for length, refused := range map[int]bool{server.MaxNameLength: false, server.MaxNameLength + 1: true} {
 		c := server.ForwardConfig{URL: "amqp://127.0.0.1:1/", Exchange: strings.Repeat("x", length)}

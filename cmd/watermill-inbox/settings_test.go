@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A flag wins over its variable, and that over the file. One file serves every command.
+// A flag overrides its environment variable, which overrides the file. All commands can share one file.
 func TestSettingsComeFromFlagsVariablesAndAFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "forward.yaml")
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
@@ -36,7 +36,7 @@ func TestSettingsComeFromFlagsVariablesAndAFile(t *testing.T) {
 	}
 }
 
-// What the database refuses is followed by what to run.
+// A database error suggests running the check command.
 func TestFailuresLeadToCheck(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "empty.db")}
 	require.NoError(t, os.WriteFile(e["WATERMILL_INBOX_DSN"], nil, 0o600))

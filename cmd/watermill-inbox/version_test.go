@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The program says what it is however it was built.
 func TestVersionOfEveryBuild(t *testing.T) {
 	const library = "github.com/watermill-inbox/watermill-inbox"
 	program := library + "/cmd/watermill-inbox"
@@ -33,7 +32,7 @@ func TestVersionOfEveryBuild(t *testing.T) {
 	}
 }
 
-// It needs no database, and no settings file that can be read: a broken one may be the reason to ask.
+// The version command needs no database or valid settings file, because users run it to report such problems.
 func TestVersionNeedsNoSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "broken.yaml")
 	require.NoError(t, os.WriteFile(file, []byte("nonsense"), 0o600))

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The page has something to show in each state, and the program ends without a rest.
+// The example produces messages in every state and shuts down cleanly.
 func TestEveryStateIsThere(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whatever the dashboard and the alerts ask for is there when Prometheus scrapes the running program.
+// The running program exports every metric that the dashboard and the alerts query.
 func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	wanted := map[string]bool{}
 	for _, file := range []string{"dashboard.json", "alerts.yml"} {
@@ -29,7 +29,7 @@ func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	said := &addressee{address: make(chan string, 1)}
-	// More orders than it takes: the program ends when everything was scraped.
+	// The orders only keep the program running. The test stops it once all metrics have been scraped.
 	cfg, err := parseFlags([]string{"-broker", "-orders", "3000", "-dir", t.TempDir(), "-metrics", "127.0.0.1:0"}, io.Discard, said)
 	require.NoError(t, err)
 	ended := make(chan error, 1)
@@ -49,7 +49,7 @@ func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	require.Empty(t, wanted, "never scraped; the program ended by: %v", <-ended)
 }
 
-// scrape gives the names of all series; none once the program has ended.
+// scrape returns the names of all series, or nil if the program has exited.
 func scrape(client *http.Client, address string) (names []string) {
 	answer, err := client.Get(address)
 	if err != nil {
@@ -64,7 +64,7 @@ func scrape(client *http.Client, address string) (names []string) {
 	return names
 }
 
-// addressee takes the program's standard error, and the addresses in it.
+// addressee receives the program's standard error and extracts the metrics addresses.
 type addressee struct {
 	mu      sync.Mutex
 	address chan string

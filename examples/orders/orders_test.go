@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// In the real mode the program starts itself in other roles, and here the program is the test.
+	// The program starts its own executable in other roles. Here, that executable is the test binary.
 	if len(os.Args) == 3 && os.Args[1] == roleFlag {
 		main()
 	}
@@ -39,7 +39,7 @@ func TestInboxKeepsEffectsSingleWithABrokerThatMisbehaves(t *testing.T) {
 	assert.Equal(t, map[string]int{"orders": 100, "charged": 100, "double": 0, "lost": 0}, v, out)
 }
 
-// B4: with nothing but a file, and processes that are killed.
+// B4: this run needs only a SQLite file.
 func TestInboxKeepsEffectsSingleInProcessesThatAreKilled(t *testing.T) {
 	out := requireSingle(t, size(120, 400), size(3, 10), "-kills", strconv.Itoa(size(4, 12)))
 	assert.Positive(t, verdict(t, out)["duplicates_skipped"], "the inbox had nothing to do\n%s", out)
@@ -70,7 +70,7 @@ func TestPasswordsOfMySQLStayWhole(t *testing.T) {
 	}
 }
 
-// size is a small number, or a large one in a full run.
+// size returns large if WATERMILL_INBOX_FULL is set, and small by default.
 func size(small, large int) int {
 	if os.Getenv("WATERMILL_INBOX_FULL") != "" {
 		return large
@@ -78,8 +78,8 @@ func size(small, large int) int {
 	return small
 }
 
-// requireSingle runs the program until enough processes were killed: one that stands still while the others work
-// kills none. It gives what the last run printed.
+// requireSingle repeats the program until a run kills enough processes, and returns that run's output.
+// A run kills too few if the parent process stalls while its children work.
 func requireSingle(t *testing.T, orders, leastKills int, args ...string) (out string) {
 	t.Helper()
 	const tries = 3
@@ -93,7 +93,8 @@ func requireSingle(t *testing.T, orders, leastKills int, args ...string) (out st
 	return out
 }
 
-// killsOfSingle checks the effects, and gives how many processes were killed.
+// killsOfSingle runs the program, checks that each order was charged once, and returns the output and
+// the number of kills.
 func killsOfSingle(t *testing.T, orders int, args ...string) (out string, kills int) {
 	t.Helper()
 	out, status := start(t, append(args, "-orders", strconv.Itoa(orders), "-dir", t.TempDir())...)
@@ -120,7 +121,7 @@ func TestInterruptionEndsCleanly(t *testing.T) {
 	dir := t.TempDir()
 	ctx, cancel := context.WithCancel(t.Context())
 	var stdout bytes.Buffer
-	// The first progress line comes when the pass runs.
+	// The first progress line shows that the pass has started.
 	status := run(ctx, []string{"-orders", "100000", "-dir", dir}, &stdout, writerFunc(func(text []byte) {
 		if bytes.HasPrefix(text, []byte("pass ")) {
 			cancel()
@@ -156,7 +157,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-// start runs the program and gives its standard output and status.
+// start runs the program and returns its standard output and exit status.
 func start(t *testing.T, args ...string) (string, int) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
@@ -167,7 +168,7 @@ func start(t *testing.T, args ...string) (string, int) {
 
 func lines(out string) []string { return strings.Split(strings.TrimSpace(out), "\n") }
 
-// verdict reads the last line.
+// verdict parses the name=value pairs in the last line of out.
 func verdict(t *testing.T, out string) map[string]int {
 	t.Helper()
 	fields := map[string]int{}
@@ -182,7 +183,8 @@ func verdict(t *testing.T, out string) map[string]int {
 
 var numbers = regexp.MustCompile(`\d+`)
 
-// doubleEffects adds up the column of that name over the lines of one pass, whose other columns must add up as the head says.
+// doubleEffects returns the total of duplicate effects in one pass. It also checks that each delivery
+// was handled, skipped or failed.
 func doubleEffects(t *testing.T, out, pass string) (sum int) {
 	t.Helper()
 	found := 0

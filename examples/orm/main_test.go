@@ -20,7 +20,7 @@ func TestEachORMOnPostgres(t *testing.T) {
 	requireSingle(t, postgresWays, func(ctx context.Context) (*service, error) { return openPostgres(ctx, dsn) })
 }
 
-// requireSingle runs each way, and checks what the program prints of it.
+// requireSingle runs the example with each database library and checks its output.
 func requireSingle(t *testing.T, ways []way, open func(context.Context) (*service, error)) {
 	var out, want strings.Builder
 	require.NoError(t, show(t.Context(), &out, ways, open))

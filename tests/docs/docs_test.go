@@ -1,4 +1,4 @@
-// Package docs keeps the documentation true: what it names exists, what it shows compiles.
+// Package docs checks the documentation's names, links and snippets against the code.
 package docs
 
 import (
@@ -19,7 +19,7 @@ const root = "../.."
 
 var codeBlock = regexp.MustCompile("(?s)```.*?```")
 
-// tree reads all files with the ending below the root.
+// tree returns the contents, by path, of the repository's files with the given suffix.
 func tree(t *testing.T, ending string) map[string]string {
 	files := map[string]string{}
 	require.NoError(t, filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
@@ -38,7 +38,7 @@ func tree(t *testing.T, ending string) map[string]string {
 	return files
 }
 
-// Every test that the documents name is there, so that a renamed or deleted one is noticed.
+// Renaming or deleting a test must not leave its name in the documentation.
 func TestDocumentsNameTestsThatExist(t *testing.T) {
 	declared, name := map[string]bool{}, regexp.MustCompile(`(?:func |")((?:Test|Fuzz|Example|[A-D][0-9]+_)\w*)[("]`)
 	for path, text := range tree(t, ".go") {
@@ -60,7 +60,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 	}
 }
 
-// Every promise has a test, and every number that a test has in its name is that of a promise.
+// Every guarantee has a test, and every number in a test's name refers to a guarantee.
 func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs/guarantees.md"))
 	require.NoError(t, err)
@@ -87,7 +87,7 @@ func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	require.Greater(t, proved, 300)
 }
 
-// The README's programs are parts of one that compiles, line by line.
+// The README's Go snippets are excerpts of examples/quickstart, so they compile.
 func TestREADMEShowsTheQuickstart(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
 	require.NoError(t, err)
@@ -103,7 +103,7 @@ func TestREADMEShowsTheQuickstart(t *testing.T) {
 	}
 }
 
-// Links between documents lead somewhere, to a heading too.
+// Every relative link points to an existing file and heading.
 func TestLinksLeadSomewhere(t *testing.T) {
 	documents, headings := tree(t, ".md"), map[string][]string{}
 	for path, text := range documents {
@@ -125,7 +125,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// anchors are the names that GitHub gives to the headings of a document.
+// anchors returns the anchors that GitHub generates for a document's headings.
 func anchors(text string) (names []string) {
 	text = codeBlock.ReplaceAllString(text, "")
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(text, -1) {
@@ -134,7 +134,7 @@ func anchors(text string) (names []string) {
 	return names
 }
 
-// A topic that is copied from an example works on every broker: some take no dot in the name.
+// Users copy topic names from examples, and some brokers reject names with dots.
 func TestExamplesNameTopicsThatEveryBrokerTakes(t *testing.T) {
 	named := regexp.MustCompile(`(?:Handler\("[^"]*", |Publish\(|Topic: +)"([^"]*)"`)
 	found := 0

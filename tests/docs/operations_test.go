@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Every alert says what it is about and leads to its own part of the runbook, which has no others.
+// Every alert has a description and links to its runbook section. The runbook lists no other alerts.
 func TestAlertsAreInTheRunbook(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "docs/operations/alerts.yml"))
 	require.NoError(t, err)

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every Go snippet of the documents compiles: as the file, the declarations or the statements that it is.
+// Every Go snippet compiles as a file, as declarations or as statements.
 func TestSnippetsCompile(t *testing.T) {
 	names, err := os.ReadFile("testdata/names.go")
 	require.NoError(t, err)
@@ -52,7 +52,7 @@ func TestSnippetsCompile(t *testing.T) {
 func compiled(t *testing.T, patterns ...string) types.Importer {
 	list := exec.Command("go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}"}, patterns...)...)
 	list.Dir, list.Stderr = root, os.Stderr
-	list.Env = append(os.Environ(), "GOWORK=") // the programs are modules of their own
+	list.Env = append(os.Environ(), "GOWORK=") // the programs are in separate modules of the workspace
 	out, err := list.Output()
 	require.NoError(t, err)
 	files := map[string]string{}
@@ -68,7 +68,7 @@ func compiled(t *testing.T, patterns ...string) types.Importer {
 	})
 }
 
-// faults are the errors of one snippet. What a compiler only calls unused is none: a snippet is a part.
+// faults returns a snippet's compile errors. It allows unused names, because a snippet is an excerpt.
 func faults(packages types.Importer, names, imports, place, text string) (found []error) {
 	fset := token.NewFileSet()
 	head := "package names\n" + imports + "\n"
@@ -101,6 +101,6 @@ func faults(packages types.Importer, names, imports, place, text string) (found 
 			found = append(found, err)
 		}
 	}}
-	_, _ = config.Check(snippet.Name.Name, fset, files, nil) // its errors are those that Error was given
+	_, _ = config.Check(snippet.Name.Name, fset, files, nil) // config.Error collects the errors
 	return found
 }

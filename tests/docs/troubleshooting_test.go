@@ -14,9 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// What the troubleshooting page quotes, of the log, of errors and of the command find, is what a user gets to see.
+// The log lines, errors and find output that the troubleshooting page quotes match the code.
 func TestTroubleshootingQuotesWhatIsWritten(t *testing.T) {
-	foreign := map[string]bool{"database is locked": true, "Handler returned error": true} // SQLite's, Watermill's
+	foreign := map[string]bool{"database is locked": true, "Handler returned error": true} // from SQLite and Watermill
 	var written strings.Builder
 	for _, ending := range []string{".go", ".sql"} {
 		for path, text := range tree(t, ending) {
@@ -40,7 +40,7 @@ func TestTroubleshootingQuotesWhatIsWritten(t *testing.T) {
 			written.WriteString(scheduled.String() + "\n")
 			scheduled.Consumer, scheduled.Topic = "", "orders"
 			written.WriteString(scheduled.String() + "\n")
-			f.Now = f.Until.Add(time.Hour) // the lease has run out
+			f.Now = f.Until.Add(time.Hour) // the lease has expired
 			written.WriteString(f.String() + "\n")
 			f.Consumer, f.Topic, f.Now = "", "orders", f.Until
 			written.WriteString(f.String() + "\n")

@@ -14,8 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The way of a message can be followed in the code: every step of the listing names a file that is there, and the functions or
-// types in it.
+// Every step of the message flow names an existing file, and functions or types that it declares.
 func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
 	require.NoError(t, err)
@@ -32,7 +31,7 @@ func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	}
 	notes, err := os.ReadFile(filepath.Join(root, "CONTRIBUTING.md"))
 	require.NoError(t, err)
-	named := places(string(text) + string(notes)) // those of the failures as well
+	named := places(string(text) + string(notes)) // includes the links outside the table of steps
 	require.Greater(t, len(named), len(steps))
 	for _, place := range named {
 		declared := declarations(t, place.file)
@@ -42,7 +41,7 @@ func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	}
 }
 
-// place is a link to a Go file, with the names behind it.
+// place is a link to a Go file, with the identifiers that follow the link.
 type place struct {
 	file  string
 	names []string
@@ -51,14 +50,14 @@ type place struct {
 func places(text string) (found []place) {
 	for _, m := range regexp.MustCompile("\\[([\\w/]+\\.go)\\]\\(([\\w/]+\\.go)\\) (`\\w+`(?:, `\\w+`)*)").FindAllStringSubmatch(text, -1) {
 		if m[1] != m[2] {
-			m[2] = m[1] + " or " + m[2] // no such file
+			m[2] = m[1] + " or " + m[2] // an invalid path, so that the mismatch fails the test
 		}
 		found = append(found, place{m[2], strings.Split(strings.ReplaceAll(m[3], "`", ""), ", ")})
 	}
 	return found
 }
 
-// declarations are the functions, methods and types of a file; none if it is not there.
+// declarations returns the names of a file's functions, methods and types. A missing file fails the test.
 func declarations(t *testing.T, file string) (names []string) {
 	parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, file), nil, parser.SkipObjectResolution)
 	if !assert.NoError(t, err) {
