@@ -49,7 +49,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 			declared[m[1]] = true
 		}
 	}
-	for document, atLeast := range map[string]int{"tests/README.md": 500, "CONTRIBUTING.md": 1} {
+	for document, atLeast := range map[string]int{"tests/README.md": 500, "CONTRIBUTING.md": 1, "ARCHITECTURE.md": 0} {
 		text, err := os.ReadFile(filepath.Join(root, document))
 		require.NoError(t, err)
 		named := regexp.MustCompile("`((?:Test|Fuzz|Example|[A-D][0-9]+_)[A-Za-z0-9_]*)`").FindAllStringSubmatch(string(text), -1)
