@@ -140,33 +140,7 @@ type ChainConfig struct {
 // Unlike that router, the chain cannot inspect the subscriber. It knows only the subscriber's name
 // and its own Policy.
 //
-// # Limits
-//
-// Held messages:
-//
-//   - Without Policy.Aside, a failed message that blocks others is held: it stays unacked during its backoff.
-//   - Without Policy.Aside, a paused message is held too, and is normally nacked after Policy.Hold. With
-//     watermill-amqp, it is nacked only at shutdown.
-//   - If watermill-amqp has NoRequeueOnNack, the broker discards or dead-letters the held messages at
-//     shutdown. Without Policy.Aside, it also does so with a message that its handler has nacked, after
-//     Policy.Hold.
-//
-// Subscriber decorators:
-//
-//   - If a message fails, it is stored with the changes that the decorators have made. The decorators run
-//     again on a retry, and the chain discards the changes of that second run.
-//   - If a decorator drops a retry, the message becomes dead.
-//   - If a decorator cannot run twice on a message, or renames the topic, wrap the broker's subscriber with
-//     it instead of adding it to the router. This also applies to package router.
-//
-// Transactions:
-//
-//   - If a command handler fails with an error reply of package requestreply, its writes are rolled back only
-//     if [ChainConfig.Outbox] is set.
-//   - To join the subscriber's transaction, set Transaction.Joiner, and wrap the subscriber in [Joinable].
-//     Without that wrapper, watermill-sql can commit partial work at shutdown.
-//   - If a joined handler exceeds the ack deadline, no attempt is counted, so its message can be redelivered
-//     indefinitely.
+// See docs/failed-messages.md#on-a-plain-watermill-router and docs/limits.md#plain-watermill-routers.
 func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	customID := cfg.MessageID != nil
 	cfg.setDefaults()

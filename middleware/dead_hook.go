@@ -23,13 +23,8 @@ import (
 // itself can be called more than once, so its effects must be in the transaction. A replayed or
 // redelivered message can still succeed after its hook has committed.
 //
-// If the consumer's name is longer than 243 bytes, the record lasts only for the retention of processed
-// messages. If the consumer is renamed, the hook can commit again. Setting Service in the router's Config
-// is safe for hooks that committed before the first startup with that setting.
-//
-// For a joined handler, the hook's transaction is separate from the subscriber's. If the hook needs a row
-// that an earlier message has locked in the subscriber's transaction, the subscription is blocked until
-// the ack deadline, or indefinitely without one. To avoid that, set watermill-sql's SubscribeBatchSize to 1.
+// docs/limits.md#retries lists the cases in which the hook can commit twice. A joined handler's hook has
+// a separate transaction, which can block the subscription; see docs/limits.md#watermill-sql-transactions.
 //
 // If the hook fails, panics or times out, the transaction is rolled back and the message is not
 // dead. The message is delivered again with backoff, until its handler or the hook succeeds.

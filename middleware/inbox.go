@@ -54,12 +54,9 @@ type InboxConfig struct {
 	Consumer func(*message.Message) string
 	// MessageID returns the ID of a message. Defaults to the message's UUID.
 	MessageID func(*message.Message) string
-	// IdempotencyKey returns a message's idempotency key, such as an order number, and the tenant
-	// within which the key is unique. A message with the same consumer, tenant and key as an
-	// earlier message is a duplicate, even if its ID differs. Return an empty key for a message
-	// that has none.
-	//
-	// By default, messages are deduplicated by ID only.
+	// IdempotencyKey returns a business key by which the message is also deduplicated, and the tenant that
+	// scopes the key. By default, or if the key is empty, messages are deduplicated by ID only. See
+	// docs/message-identity.md#idempotency-keys.
 	IdempotencyKey func(*message.Message) (tenant, key string)
 	// Logger receives skipped duplicates at debug level, and failures and misuse at info or error
 	// level. By default, only warnings about an unsafe setup are logged, with [log/slog].
@@ -376,9 +373,12 @@ func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts 
 // for Kafka, and the other two for AMQP.
 var cloudEvents = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
 
-// CloudEventID is an [InboxConfig.MessageID] function for CloudEvents in binary mode. It combines
-// the event's source and id attributes, such as the headers ce-source and ce-id, because an event
-// ID is unique only within its source. For a message that is not a CloudEvent, it returns the UUID.
+// CloudEventID is an [InboxConfig.MessageID] function for CloudEvents in binary mode. It combines the
+// event's source and id attributes, such as the headers ce-source and ce-id, because an event ID is
+// unique only within its source.
+//
+// It reads only the metadata. For any other message, including a CloudEvent in structured mode, it
+// returns the UUID. See docs/cloudevents.md.
 func CloudEventID(msg *message.Message) string {
 	for _, prefix := range cloudEvents {
 		if id := header(msg, prefix+"id"); id != "" {

@@ -36,14 +36,9 @@ type UnitOfWorkConfig struct {
 	// unavailable. The backoff doubles after each retry, with ±50% jitter. They default to 1 second
 	// and 5 seconds.
 	WaitInitial, WaitMax time.Duration
-	// SpareConnections is how many connections of the pool handler transactions leave free, so that
-	// a handler that queries the pool directly does not deadlock it. Further messages wait for a
-	// transaction to end. At least one transaction can always run. The limit applies only if the
-	// pool has a maximum size, and counts the transactions of all handlers on that pool. Consumers
-	// share the transactions fairly, as described for the router's Config.SpareConnections.
-	//
-	// Defaults to a tenth of the pool, and at least 1. A negative value disables the limit, for
-	// handlers that wait for each other.
+	// SpareConnections is how many connections of the pool handler transactions leave free, as in
+	// router.Config. Defaults to a tenth of the pool, and at least 1. A negative value disables the limit.
+	// See docs/production.md#spare-connections.
 	SpareConnections int
 	// Closing is a channel that the caller closes at shutdown. Deliveries that are waiting, for
 	// example for an unavailable database, then stop waiting and return an error. Canceling a

@@ -30,12 +30,7 @@ import (
 // IDs with SubscriberConfig.MessageID. If a wrapper changes the ID in Bury, the hook runs once per
 // changed ID, and the store cannot recognize separate rows of one message.
 //
-// Unwrap is optional if the wrapper embeds *inboxstore.Store. It is also optional if the wrapper:
-//   - embeds the store and no other type,
-//   - has no mutex and no second store, and is not generic, and
-//   - overrides none of TryBegin, TryBeginBatch, TakeLease and Bury, which might change consumer names.
-//
-// Any other wrapper is opaque. If you cannot add Unwrap, turn Config.EnableAccepted off.
+// docs/limits.md#store-wrappers lists the wrappers that need no Unwrap method.
 type Inbox interface {
 	middleware.BatchStore
 	middleware.LeaseStore
@@ -67,71 +62,39 @@ type Config struct {
 	// Inbox records processed messages, so that duplicates are skipped. It must use the same unit
 	// of work as the router. If Inbox is nil, messages are not deduplicated.
 	Inbox Inbox
-	// Outbox stores outgoing messages until they are published. It must use the same unit of work
-	// as the router.
-	//
-	// If Outbox is nil, Watermill publishes a handler's returned messages directly, after the
-	// transaction commits. A handler with an inbox can then return messages only if
-	// AcceptOutputLoss is set.
+	// Outbox stores outgoing messages until they are published. It must use the same unit of work as the
+	// router. If Outbox is nil, Watermill publishes a handler's returned messages after the commit; see
+	// AcceptOutputLoss.
 	Outbox Outbox
-	// Publisher is the broker publisher to which this router's forwarder sends outbox messages. If
-	// Routes is set, Publisher receives only the topics that no route matches. If Publisher is nil,
-	// another process must forward those messages; then list "outbox_without_publisher" in AcceptWarnings.
-	// If that process forwards only some topics, list "publish_topic_not_forwarded".
+	// Publisher is the broker publisher for the outbox messages that no route matches, including those
+	// that other processes have inserted. Services that share a database can limit their forwarders with
+	// Forwarder.Topics, or use separate outbox tables; see dialect.Names.
 	//
-	// The forwarder also publishes the messages that other processes have inserted. Services
-	// that share the outbox table can limit their forwarders with Forwarder.Topics. They can also use
-	// separate outbox tables; see dialect.Names.
+	// If Publisher is nil, another process must forward those messages; then list
+	// "outbox_without_publisher" in AcceptWarnings. If that process forwards only some topics, list
+	// "publish_topic_not_forwarded".
 	//
 	// Publish must return nil only after the broker has accepted the message. With watermill-amqp,
 	// set Publish.ConfirmDelivery. The caller is responsible for closing Publisher.
 	Publisher message.Publisher
-	// Routes sends the outbox messages of some topics to other publishers than Publisher. A topic
-	// must not match several routes.
+	// Routes sends the outbox messages of some topics to other publishers than Publisher. A topic must not
+	// match several routes. See docs/outbox.md#publishing-to-several-brokers.
 	//
-	// Each route has its own forwarder, so an outage of one broker does not stop the others. The
-	// exception is an ordering key that is used on several routes: its messages stay in order, so
-	// they wait for the unavailable broker.
-	//
-	// Limits such as Forwarder.Workers apply to each route separately. A forwarder's log lines have
-	// the field "route", which lists the route's topics, or is "default" for Publisher.
+	// Each route has a separate forwarder, with separate limits such as Forwarder.Workers. Its log field
+	// "route" lists the route's topics, or is "default" for Publisher.
 	Routes []Route
 	// Recurring lists the messages that the router appends to Outbox on a cron schedule. Give every
 	// replica the same list. Without the tables of migration 3, the router logs an error and starts
 	// the schedules when the tables appear.
 	Recurring []Recurring
 
-	// Strict turns the warnings about an unsafe setup into errors. Those are the warnings about
-	// possible loss, duplication or reordering of messages, weakened retries, and unusable control
-	// tables. [Router.Run] then returns all of them in one error, before any message is handled or
-	// published. The effect of a problem that is found only at run time depends on its event; see
+	// Strict turns the warnings about an unsafe setup into errors: possible loss, duplication or
+	// reordering of messages, weakened retries, and unusable control tables. [Router.Run] returns them
+	// before any message is handled or published. By default they are only logged. Set Strict in new
+	// services; see docs/production.md#strict.
+	//
+	// Strict also acts on some problems at run time, such as a reused message ID; see
 	// docs/reference/log-events.md#strict.
-	//
-	// Set Strict in new services. By default these warnings are only logged. Warnings that are marked
-	// as an advisory are only logged under Strict too.
-	//
-	// Watermill can close the Running channel before Run returns that error. Use [Router.Ready] for readiness.
-	// For a handler that is added later, RunHandlers returns the error, and the other handlers continue.
-	//
-	// A message that arrives during startup waits for the checks of the other handlers for at most 30
-	// seconds, or 2 seconds on a GoChannel. Its own handler's checks always come first.
-	//
-	// If a message reuses an ID with another payload (message_id_reused), Strict stores the skipped message
-	// as a dead letter, under an ID that starts with "reused-". Find and Erase include that row when given
-	// the original ID. The message may be a producer's retry, so it never runs OnDead, and bulk replays skip
-	// it. These rules also apply:
-	//   - If the original was canceled or erased, the message is only skipped.
-	//   - After a restart or an edit, or in another replica, the router cannot tell which payload was handled.
-	//     It skips the first payload that it receives. From the second on, it stores every payload with the
-	//     error "this payload may already have been processed".
-	//   - If the first payload is retrying or dead, a second payload runs. If the second succeeds, the first
-	//     becomes a "reused-" dead letter. If both fail, both are stored.
-	//   - If the handler of a second payload commits its transaction itself, a crash directly afterward
-	//     drops the first payload.
-	//
-	// For message_id_reused, an edit alone does not count as a second payload. The saved original of
-	// an earlier edit keeps the old ID. A superseded payload is stored in the transaction of the
-	// second payload. If OnDead has run for the ID, a failed replay does not run it again.
 	Strict bool
 	// AcceptWarnings lists the event names of the warnings that the application accepts, such as
 	// "inbox_off_for_broker". They fail nothing under Strict, and are logged at info level. Letter
@@ -153,22 +116,8 @@ type Config struct {
 	// because consumer names must be unique among them. The consumer of a handler is then named
 	// "service/handler". By default a consumer has the name of its handler.
 	//
-	// Service can be added to an existing deployment. Messages that were processed under the
-	// unprefixed names before the first startup with Service still count as duplicates.
-	// That startup counts from when the first process has subscribed all its handlers. The check
-	// costs one lookup per message until no unprefixed rows remain. If another service keeps using
-	// those names, set NewService after Retention.Processed has passed.
-	//
-	// Stored messages stay under the unprefixed name, because they may belong to another service.
-	// The router logs them at startup. To receive them, set SubscriberConfig.Consumer to that name,
-	// and leave Service set.
-	//
-	// If "handler" is paused, the first startup also pauses "service/handler", with the same operator
-	// and reason. From then on, each name is paused and resumed separately. Resume "handler" when no
-	// old process, rollback or other service needs the pause.
-	//
-	// Removing or changing Service creates new consumers, which do not know the processed, canceled
-	// and compensated messages.
+	// Removing or changing Service creates new consumers, which process redeliveries again. To add it to
+	// an existing deployment, see docs/handlers.md#naming-an-existing-service.
 	Service string
 	// NewService declares that this service has never used these tables without Service. Set it if
 	// another service already uses the same handler names without a prefix. By default, messages
@@ -188,13 +137,9 @@ type Config struct {
 	// messages stored with [inboxstore.Store.Accept]. It applies only to handlers with an inbox.
 	// Defaults to [Auto], which is on.
 	EnableAccepted Switch
-	// Accepted configures the subscriber that delivers messages from the inbox tables; see
-	// EnableAccepted. Its Consumer must be empty. Its Poll defaults to 5 seconds. Its CloseTimeout,
-	// Logger and MeterProvider default to the router's.
-	//
-	// If Accepted.Workers is unset, these messages count toward an explicit in-flight limit of the
-	// handler's subscriber, such as [Parallel]. Otherwise they run in addition to the broker's messages.
-	// They always run in addition if the handler has a Joiner. A message in its backoff does not count.
+	// Accepted configures the subscriber that delivers messages from the inbox tables. Its Consumer must
+	// be empty. Its Poll defaults to 5 seconds. Its CloseTimeout, Logger and MeterProvider default to the
+	// router's. For its Workers, see docs/handlers.md#concurrency.
 	//
 	// If Retry.Pauses and Retry.MaxAttempts are both unset, setting Accepted.MinRetry or
 	// Accepted.MaxRetry selects an exponential backoff for messages stored with
@@ -207,9 +152,8 @@ type Config struct {
 
 	// Retry is the retry policy for failed messages. [SubscriberConfig] can override it.
 	Retry Retry
-	// DeadLetter sets a dead-letter topic, which receives a message after its first failed
-	// delivery. By default there is no such topic, and a message is stored as dead in the inbox
-	// after Retry.MaxAttempts failed deliveries.
+	// DeadLetter sets a dead-letter topic, which receives a message after its first failed delivery. By
+	// default dead messages are stored in the inbox.
 	DeadLetter DeadLetter
 	// OnDead runs in the transaction that marks an inbox message as dead, for example to publish a
 	// compensation; see [middleware.DeadHook]. [SubscriberConfig] can override it. By default there
@@ -221,57 +165,19 @@ type Config struct {
 	// Logger and MeterProvider default to the router's. For its DrainTimeout, see CloseTimeout.
 	Forwarder outboxstore.ForwarderConfig
 
-	// SpareConnections is how many connections of the pool handler transactions leave free, so that
-	// a handler that queries the pool directly does not deadlock it. Further messages wait for a
-	// transaction to end. At least one transaction can always run. The limit applies only if the
-	// pool has a maximum size, and counts the transactions of all routers on that pool.
+	// SpareConnections is how many connections of the pool handler transactions leave free, so that a
+	// handler that queries the pool directly does not deadlock it. It applies only if the pool has a
+	// maximum size. Give all routers on a pool the same value.
 	//
-	// Defaults to a tenth of the pool, and at least 1. A negative value disables the limit, for
-	// handlers that wait for each other, as through GoChannel with BlockPublishUntilSubscriberAck.
-	// That is unnecessary with PreserveContext: a message that keeps the publishing handler's context
-	// can exceed the limit, one at a time. Give all routers on a pool the same value.
-	//
-	// A shared transaction, a batch and a dead hook each count as one transaction. Leased mode, joined
-	// transactions and your own calls of Do do not count. A leased handler needs a connection briefly
-	// to take and end its lease, and a joined handler needs a second one to record a failure.
-	//
-	// A free connection goes to the waiting consumer that holds the fewest. Among equals, a dead hook
-	// goes first, and messages wait in the order of their arrival. The wait is not an attempt. A graceful
-	// shutdown handles waiting messages until CloseTimeout.
-	//
-	// Once two consumers have used the pool, the last transaction within the limit is reserved for a
-	// consumer that has none. Before that, one consumer can reach the limit alone. Another consumer
-	// then borrows one spare connection, if this field is 0 and the pool has at least 20. Otherwise it
-	// waits for the first transaction to end.
-	//
-	// A message's timeout also runs during the wait. If the wait takes more than half of it and the
-	// handler may need more than the rest, the message is nacked at its deadline instead. This repeats
-	// until the wait is shorter. The handler is assumed to need twice its longest run in this process,
-	// without runs that hung. A handler that starts and then times out spends an attempt.
-	//
-	// Handlers that query the pool can still deadlock it in these cases:
-	//   - The pool has one connection. Raise its size.
-	//   - A handler needs several extra connections at a time. Leave enough that one remains when
-	//     every running handler holds all but one of those it needs.
-	//   - The limit is in a pooler such as PgBouncer, or in a pgx pool behind database/sql. Call
-	//     SetMaxOpenConns with the number of connections that this process can get.
-	//   - Handlers join their subscriber's transaction. Add one spare connection per such subscription.
-	//   - A custom uow.Beginner hides the pool's size. Give those queries a separate pool.
-	//
-	// If no handler transaction begins or ends, connection_pool_exhausted is logged after callers have
-	// waited for 10 seconds on a full pool of two or more. Any other stall logs
-	// handler_transactions_stalled after 30 seconds. Each repeats at most every 5 minutes per pool.
+	// Defaults to a tenth of the pool, and at least 1. A negative value disables the limit, for handlers
+	// that wait for each other. See docs/production.md#spare-connections.
 	SpareConnections int
 
 	// CloseTimeout is how long a graceful shutdown waits for running handlers. The forwarder then
 	// drains for up to Forwarder.DrainTimeout, which defaults to the shorter of CloseTimeout and 10
 	// seconds.
 	//
-	// The deadline is the same for brokers and the durable inbox, and a subscriber's own CloseTimeout
-	// does not extend it. The router logs the interrupted messages. Shortly after startup, it first
-	// spends up to half of the time storing messages that are near RabbitMQ's delivery limit.
-	//
-	// CloseTimeout defaults to 30 seconds.
+	// Defaults to 30 seconds. See docs/production.md#graceful-shutdown.
 	CloseTimeout time.Duration
 	// MeterProvider receives the metrics. Defaults to OpenTelemetry's global provider.
 	MeterProvider metric.MeterProvider
@@ -292,26 +198,14 @@ type DeadLetter struct {
 	Publisher message.Publisher
 }
 
-// Retention sets how long rows are retained, measured by the database clock.
+// Retention sets how long rows are retained, measured by the database clock. For the exceptions, see
+// docs/limits.md#retention.
 //
 // A zero field selects the default. This differs from [inboxstore.Retention] and
 // [outboxstore.PurgePolicy], where zero retains rows indefinitely.
-//
-// The purges of the inbox and the outbox each use one connection until no expired row is left. On
-// SQLite, a purge leaves half of the time to other writers. The console's activity counts are
-// deleted after 7 days.
 type Retention struct {
 	// Processed is how long the inbox row of a processed message is retained, and thus how long
 	// duplicates are detected. A negative value means indefinitely. Defaults to 7 days.
-	//
-	// A row is retained longer while a dead or retrying message of its consumer has the same
-	// idempotency key, so that a later retry or replay is recognized as a duplicate. This comparison
-	// ignores the Config.Service prefix. A row of "service/handler" is also retained while "handler"
-	// has an unprocessed stored message with the same ID.
-	//
-	// A message that was stored without its key does not retain the row, so a late replay is not
-	// recognized as a duplicate. For example, the key function reads a payload that a middleware
-	// decrypts, and the message failed before that middleware ran.
 	Processed time.Duration
 	// Stored is how long a message stored with [inboxstore.Store.Accept] is retained, with its
 	// payload, after it is processed. A negative value means indefinitely. Defaults to 24 hours.
@@ -321,10 +215,6 @@ type Retention struct {
 	Forwarded time.Duration
 	// Dead is how long dead messages are retained, in both the inbox and the outbox. A negative
 	// value means indefinitely. Defaults to 30 days.
-	//
-	// The errors of failed attempts are retained equally long, or for 30 days if Dead is negative.
-	// Failure records, which count attempts, are purged after the greater of Dead and Processed, or
-	// never if Dead is negative.
 	Dead time.Duration
 	// Every is the purge interval, with ±10% jitter. The first purge runs one interval after
 	// startup. It must not be negative. Defaults to 5 minutes.

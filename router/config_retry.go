@@ -16,45 +16,25 @@ import (
 //   - Delayed retries deliver the message again after a delivery has failed. Pauses, Aside and
 //     MaxAttempts configure them.
 //
-// A transactional handler gets a new transaction for each run.
-//
-// If the broker redelivers a message that is stored as retrying, the handler runs immediately, even if
-// the message was rescheduled. Unless that run succeeds, the redelivered content replaces the stored
-// content, except for an operator's edits. The redelivery is acked without a run if:
-//
-//   - the subscriber is ordered, or orders by key
-//   - OrderingKey is set, and the stored message is blocked or has never failed
-//
-// If the broker redelivers a dead message, the handler runs. If the redelivery fails and is stored, it
-// replaces the dead message, even an edited one. With package kafka, or with ordering by key on RabbitMQ,
-// an unchanged redelivery of a dead message is acked without a run.
+// See docs/retries.md and docs/failed-messages.md.
 type Retry struct {
 	// Tries is the maximum number of handler runs per delivery, including the first. If all of them
 	// fail, the delivery has failed. 1 disables immediate retries. Defaults to 3.
 	Tries int
-	// Pauses is the backoff schedule between failed deliveries, with ±20% jitter. It requires an
-	// inbox. It combines with MaxAttempts as follows:
-	//
-	//   - Without MaxAttempts, a message is dead when the delivery after the last delay fails.
-	//   - With both set, the last delay repeats until MaxAttempts deliveries have failed.
-	//   - With only MaxAttempts, messages are redelivered without backoff. The router logs a
-	//     warning unless MaxAttempts is 1 or Pauses is an empty, non-nil slice.
+	// Pauses is the backoff schedule between failed deliveries, with ±20% jitter. It requires an inbox.
+	// The last delay repeats until MaxAttempts deliveries have failed. If only MaxAttempts is set, there
+	// is no backoff.
 	//
 	// Defaults to 2 seconds, 10 seconds, 1 minute, 5 minutes, 30 minutes and 2 hours. The default
 	// applies only if MaxAttempts is unset. It omits delays longer than half of
 	// Retention.Processed, or half of Retention.Dead if Retention.Processed is negative.
 	// If you configure a longer delay, the router does not start.
 	Pauses []time.Duration
-	// Aside selects whether later messages overtake a failed message during its backoff. With [On],
-	// they do. With [Off], they wait for the failed message, which preserves the order.
+	// Aside selects whether later messages overtake a failed message during its backoff. With [On], they
+	// do. With [Off], the whole partition or topic waits, even with an OrderingKey.
 	//
-	// Defaults to [Auto], which is Off for a subscriber that delivers in order and On for an
-	// unordered subscriber; see SubscriberConfig.Ordered.
-	//
-	// The first of these that is set applies: SubscriberConfig.Retry.Aside,
-	// SubscriberConfig.Ordered, Config.Retry.Aside. Turning on the first two together requires an
-	// OrderingKey. An explicit Off blocks the whole partition or topic, even with an OrderingKey. A
-	// message that the inbox delivers stays there during its backoff, regardless of Aside.
+	// Defaults to [Auto], which follows the subscriber's ordering. See
+	// docs/failed-messages.md#stored-messages.
 	Aside Switch
 	// MaxAttempts is the number of failed deliveries after which a message is stored as dead in the
 	// inbox. The count survives restarts of the process and the broker. A negative value means no
@@ -71,6 +51,9 @@ type Retry struct {
 	// CountBeforeStart counts each delivery before the handler runs, so that a broker's message
 	// that crashes the process eventually becomes dead. This costs two additional short transactions
 	// per message. By default a delivery is counted after it has failed.
+	//
+	// Healthy messages that run during the crashes can become dead too; see
+	// docs/retries.md#poison-messages.
 	CountBeforeStart bool
 	// Permanent reports whether a handler error is permanent. The message then becomes dead without
 	// any retry, as with [middleware.Permanent]. By default only errors that are marked as
@@ -79,8 +62,7 @@ type Retry struct {
 	// Interval is the delay before the first immediate retry. The delay doubles for each further
 	// retry, up to MaxInterval, and has ±20% jitter.
 	//
-	// Defaults to 100 milliseconds. With the default of 3 tries, the two delays are then 80–120 and
-	// 160–240 milliseconds.
+	// Defaults to 100 milliseconds.
 	Interval time.Duration
 	// MaxInterval limits the growth of the delay between immediate retries. Jitter is applied
 	// afterward, so a delay can be up to 20% longer. The first delay is Interval even if that

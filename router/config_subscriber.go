@@ -23,103 +23,28 @@ type SubscriberConfig struct {
 	// services that share the tables. Keep it stable across releases, because a renamed consumer
 	// does not recognize duplicates of earlier messages.
 	//
-	// If a handler has run as "billing/mail", setting Consumer to its earlier name "mail" still detects
-	// duplicates. Never remove that setting afterward, because "billing/mail" would not recognize the
-	// messages that "mail" has processed since.
-	//
-	// Defaults to the handler's name, prefixed with Config.Service.
-	//
-	// If the subscriber is an inbox subscriber for a named consumer, that name takes precedence.
+	// Defaults to the handler's name, prefixed with Config.Service. The consumer name of an inbox
+	// subscriber takes precedence. See docs/handlers.md#consumer-names.
 	Consumer string
 	// MessageID returns the ID by which a message is deduplicated. Defaults to the message's UUID.
 	//
-	// If the result depends on a middleware, that middleware counts as changing IDs; see ProbeMiddlewares.
-	//
-	// MessageID and IdempotencyKey receive the message that the middlewares pass on, so they can
-	// read a decrypted payload. They are also called before the middlewares, and must tolerate the
-	// message as the broker delivered it. Those results identify a stored message until it passes
-	// the middlewares, for example while it is paused or blocked, or if a middleware rejected it or an
-	// operator edited it. To avoid that provisional identity, compute the ID and the key from the
-	// delivered message alone.
-	//
-	// A second delivery of an ID is stored in a separate row, "ID#HASH", in these cases:
-	//   - Its identity is provisional, and its content differs from the stored message.
-	//   - Its identity is provisional, it arrives during a pause, and its ID is accepted, processed or canceled.
-	//   - Its payload differs from a stored message that has not run yet, unless their idempotency keys are equal.
-	//
-	// Only one of the copies takes effect. If the handler has left the original retrying or dead, a later
-	// copy gets inbox.ErrInFlight and is deleted. To cancel a copy, pass its row's ID to Cancel.
-	//
-	// If a skipped duplicate has another payload than the handled message, the router logs
-	// message_id_reused, once per handler. If both messages have idempotency keys, it compares the keys
-	// instead of the payloads. Each handler remembers up to 4,096 recent IDs, so the check misses a reuse
-	// after a long time, after a restart or in another replica. See also Config.Strict.
+	// It is called both before and after the middlewares. Compute the ID from the delivered message alone,
+	// because an ID that depends on a middleware weakens deduplication. See docs/message-identity.md.
 	MessageID func(*message.Message) string
 	// IdempotencyKey returns a business key by which the message is also deduplicated, and the
 	// tenant that scopes the key. An empty key means that the message has none. By default messages
 	// are deduplicated only by ID.
 	//
-	// The key of a retry or replay depends on what the function reads:
-	//   - A context value that the retry lacks, such as the transport's: the stored key is used,
-	//     even after an edit.
-	//   - The result of a decorator or middleware: the stored key is used, unless the message was
-	//     edited or has never passed the middlewares.
-	//   - Only the delivered message: the key is computed again, so a fix takes effect. So is a key
-	//     that was empty.
-	//
-	// Do not combine a transport's context value and a middleware's value in one key or ID. If the message
-	// is stored before the middleware runs, no delivery has both values. The retry may then run under a
-	// generated key, so a later duplicate is not recognized.
-	//
-	// If the tenant or the key depends on a middleware, it is provisional until the message has passed
-	// that middleware, and the router logs idempotency_key_provisional. Erasing the tenant misses such a
-	// message, and canceling the message does not cover a duplicate with another ID. ProbeMiddlewares
-	// prevents both for paused and blocked messages, but not for messages that a middleware rejected.
-	//
-	// A newly started process treats a provisional key as the real key, unless the function reads the
-	// context. Canceling a message then reserves that key, and rejected messages with that key share one
-	// run of the dead hook. To avoid that, return an empty key until the function's input is available.
+	// It is called both before and after the middlewares. If it needs a middleware's result, return an
+	// empty key until that is available. See docs/message-identity.md#idempotency-keys.
 	IdempotencyKey func(*message.Message) (tenant, key string)
 	// ProbeMiddlewares runs the middlewares without the handler before a paused or blocked message is
 	// stored, if its ID, tenant or idempotency key may depend on them. Cancel and Erase then find a waiting
 	// message by those values.
 	//
-	// The middlewares see a success although the message is not processed. Metrics and circuit breakers
-	// count it, and a middleware that deletes the payload after a success loses the message. They also see
-	// a success instead of the interruption with which the router joins watermill-sql's transaction.
-	//
-	// By default, middlewares are probed only once one of them has changed an ID or split a message.
-	// From then on, the process probes failed messages as well as paused and blocked ones.
-	//
-	// These limits apply to probes, and to middlewares that change IDs or split messages:
-	//   - If a probed message still needs data, such as an externally stored payload, a middleware must not
-	//     delete that data. Delete it in the handler, with uow.AfterCommit.
-	//   - If a middleware drops a message that was probed earlier, the message becomes dead, as a retry would.
-	//   - If a middleware changes a message's ID or splits it, and then fails, the message may be only partly
-	//     processed. The inbox retains it even if all its known parts are processed, and its dead hook does not run.
-	//   - If a message is stored under a provisional ID that differs from its real ID, canceling or erasing it
-	//     does not cover a later duplicate. Replaying it after Retention.Processed can repeat a duplicate's effect.
-	//   - If two messages are stored under the same delivered ID, they can share one run of the dead hook.
-	//   - If a message's only ID comes from a middleware, the router can neither save the message from RabbitMQ's
-	//     delivery limit nor queue it behind a failed message.
-	//   - If a split message is stored, it gets a separate row. Canceling or erasing it covers every message
-	//     that has the ID of one of its known parts.
-	//   - If two split messages have the same first part, they can share one run of the dead hook.
-	//
-	// A middleware that splits a message must give each part the same ID in every run. Derive that ID from
-	// the delivered ID, such as "ID/1". If a part keeps the delivered ID instead, a failure after that part
-	// looks like a failure after a whole message. To tell them apart, the inbox permanently marks the consumer
-	// as splitting when the middleware first passes on another part. Other replicas normally see the mark
-	// within 5 seconds. If a part keeps the delivered ID, these limits apply:
-	//   - Before the mark, the later parts are lost if the middleware fails between the parts in every immediate
-	//     retry. The router logs middleware_failed_after_commit. With Config.Strict, the message is retained
-	//     instead, if AcceptWarnings has middleware_changes_message_id.
-	//   - Before the mark, a crash or shutdown between the parts loses the later parts if the redelivery fails
-	//     before the handler. For an accepted message, such a crash always loses them. Neither case is logged,
-	//     and Strict does not help.
-	//   - After the mark, the consumer retains every message that fails in its middlewares, even a duplicate.
-	//   - An accepted message, or a message that was stored before the mark, stops blocking its ordering key
-	//     once the part with the delivered ID is processed.
+	// The middlewares see a success, so a middleware that then deletes the payload loses the message. By
+	// default, they are probed only once one of them has changed an ID or split a message. See
+	// docs/message-identity.md#probing-middlewares.
 	ProbeMiddlewares bool
 	// Redelivered reports whether the broker has delivered the message before. The router looks up
 	// such a message in the inbox before it begins a transaction, so a duplicate is skipped in one
@@ -135,13 +60,9 @@ type SubscriberConfig struct {
 	// calls watermill-sql's TxFromContext without a Joiner, the router logs an error, and either joins
 	// that transaction or stops the handler.
 	Joiner uow.Joiner
-	// Isolation is the isolation level of the handler's transactions: Read Committed, Repeatable Read
-	// or Serializable. After a serialization failure, the handler runs again in a new transaction.
-	// MySQL and MariaDB do not support Repeatable Read here, and [Leased] mode has no transaction.
-	//
-	// The level also applies to shared transactions, batch handlers and the dead hook. A joined
-	// transaction keeps its subscriber's level. The router warns if that is weaker, but cannot check
-	// it on MySQL or MariaDB.
+	// Isolation is the isolation level of the handler's transactions: Read Committed, Repeatable Read or
+	// Serializable. MySQL and MariaDB do not support Repeatable Read here, and [Leased] mode has no
+	// transaction. See docs/handlers.md#isolation-level.
 	//
 	// Defaults to the level of the unit of work. With a Joiner for watermill-sql, it defaults to that
 	// subscriber's usual level, so that replayed messages run at the same level as others.
@@ -153,11 +74,8 @@ type SubscriberConfig struct {
 	// without an inbox. It cannot be combined with [Leased] mode, Joiner, Retry.CountBeforeStart or
 	// a batch handler.
 	//
-	// Sharing needs several messages in flight. A subscriber of package rabbitmq or kafka raises its default
-	// in-flight limit to match, unless its InFlight is set or its PrefetchCount is above 1. Other
-	// subscribers need [Parallel]. watermill-kafka always delivers one message per partition.
-	//
-	// Defaults to 1, which gives each message a separate transaction.
+	// Defaults to 1, which gives each message a separate transaction. Sharing needs several messages in
+	// flight; see docs/handlers.md#shared-transactions.
 	Batch int
 	// Lease is how long a message stays reserved in [Leased] mode unless the lease is renewed. The
 	// router renews it after a quarter of that time. Lease must be at least 100 milliseconds.
@@ -175,88 +93,32 @@ type SubscriberConfig struct {
 	// blocks the later messages of its partition or topic during its backoff. With [Off], later
 	// messages overtake it. Either value overrides the router's Config.Retry.Aside.
 	//
-	// Defaults to [Auto], which infers the ordering from the subscriber. The router logs the result
-	// at startup.
-	//
-	// A wrapper might impose an order, so it makes an unordered subscriber's ordering unknown; see
-	// [Configure]. [Parallel] makes a subscriber unordered, except for Kafka, watermill-sql and a
-	// stated order. A FIFO queue still orders each message group.
-	//
-	// Google Pub/Sub, and SQS and SNS topics that end in ".fifo", count as unordered, with a warning
-	// that retries can reorder messages. An unknown subscriber causes a warning when it first
-	// delivers concurrently. Combining OrderedByTopic with Parallel also causes a warning.
-	//
-	// A failed message that blocks later messages is normally stored in the inbox. It is held instead, which
-	// means that it stays unacked during its backoff, if:
-	//   - the database cannot store the message
-	//   - OrderingKey is set and Retry.Aside is off
-	//
-	// A failed message that blocks later messages and has no ordering key is also held if:
-	//   - the handler has a Joiner, or a retry would lack the subscriber's context values
-	//   - the subscriber's ordering is unknown
-	//   - the subscriber delivers a topic concurrently, except for Kafka's partitions
-	//   - the subscriber may order messages in groups that the router cannot see, as with SQS, SNS, Google
-	//     Pub/Sub, OrderedByGroup and unrecognized subscribers
-	//
-	// With watermill-kafka, a held message delays rebalances. See Transport for the hold limit.
+	// Defaults to [Auto], which infers the ordering from the subscriber. See
+	// docs/ordering.md#ordered-subscribers and docs/failed-messages.md.
 	Ordered Switch
 	// Transport states how the subscriber delivers messages. Each field that is set overrides the
 	// subscriber's [transport.Describer] method and the router's inference. Ordered takes precedence over
 	// Transport.Ordering.
 	//
-	// The router recognizes Watermill's subscribers by import path, and reads their settings. Set
-	// Transport for any other subscriber, or for a setting that only the broker knows. A type that
-	// only shares the name of watermill-kafka's or watermill-sql's subscriber counts as ordered.
-	//
-	// For each unset field, the outermost wrapper that states it wins. State Unordered outside your
-	// wrappers, because a wrapper may add an order. The methods InOrder() bool, InFlight() int and
-	// AckDeadline() time.Duration each state one property. Describer takes precedence over them,
-	// unless it repeats the value of an embedded subscriber of this library.
-	//
-	// The hold limit is how long a failed message can stay unacked during its backoff:
-	//   - 5 seconds with watermill-sql, a Joiner or an unreadable ack deadline
-	//   - 15 minutes with RabbitMQ, Kafka or a subscriber that has the method InOrder
-	//   - 10 seconds with Watermill's other subscribers, if they are not wrapped
-	//   - otherwise 20 seconds, or 10 seconds if the ack deadline is known
-	//
-	// It never exceeds half of the ack deadline. The router reads that from AckWaitTimeout (NATS),
-	// MaxIdleTime (Redis Streams), AckDeadline (watermill-sql) or sarama's Rebalance.Timeout
-	// (watermill-kafka, whose hold limit is thus 30 seconds by default).
-	//
-	// watermill-amqp with NoRequeueOnNack cannot requeue a message, so it has no hold limit. At shutdown, the
-	// router stores its held messages, even if that breaks the order or EnableAccepted is off.
+	// Set it for a custom subscriber, or for a setting that only the broker knows. See
+	// docs/ordering.md#custom-subscribers-and-wrappers and docs/failed-messages.md#hold-limits.
 	Transport transport.Properties
-	// OrderingKey returns the ordering key of a message, or "" if it has none.
+	// OrderingKey returns the ordering key of a message, or "" if it has none. A failed message blocks the
+	// later messages with its key, and other keys continue. This costs one lookup per message. The
+	// subscriber must deliver each key in order, one message at a time; see
+	// docs/ordering.md#handle-in-order.
 	//
-	// A subscriber of package rabbitmq delivers different keys concurrently and each key in queue
-	// order, if the queue has only one active consumer. It reads the key before subscriber wrappers,
-	// decorators and middlewares run. So does a subscriber of package kafka. Any other subscriber must
-	// itself deliver messages with the same key one at a time.
-	//
-	// A failed message with a key is stored in the retry queue, and later messages with that key
-	// are queued behind it. Messages with other keys continue. This costs one lookup per message.
 	// Defaults to the record's key with package kafka. Other messages have no ordering key by default.
-	//
-	// On an ordered subscriber, a message with an empty key waits for a failed message of its
-	// partition that also has an empty key.
-	//
-	// A panic is logged. On Kafka, the record's key then orders the message, so it keeps its order with
-	// other messages only if OrderingKey returns that key. Its partition applies instead if the record has
-	// no key, or with partition order. On other brokers, the message is ordered with its whole topic.
 	OrderingKey func(*message.Message) string
 	// EnableInbox and EnableOutbox turn the inbox and the outbox on or off for this subscriber.
 	// Both default to [Auto], which uses the router's setting.
 	EnableInbox, EnableOutbox Switch
-	// EnableAccepted lets the handler receive messages from the inbox tables: delayed retries,
-	// replayed dead messages, and messages stored with [inboxstore.Store.Accept]. Defaults to
-	// [Auto], which uses the router's setting.
+	// EnableAccepted overrides Config.EnableAccepted for this subscriber. Defaults to [Auto], which uses
+	// the router's setting.
 	EnableAccepted Switch
-	// AcceptWarnings accepts warnings about this subscriber's handlers, in addition to those in
-	// Config.AcceptWarnings, and takes the same names. It covers their settings, their subscriptions
-	// and their deliveries. The same warning about another handler is still reported.
-	//
-	// It has no effect on a warning about the whole router, such as "database_can_lose_messages" or a
-	// publisher's settings. Only Config.AcceptWarnings accepts those.
+	// AcceptWarnings extends Config.AcceptWarnings for the settings, subscriptions and deliveries of this
+	// subscriber's handlers. It has no effect on a warning about the whole router or a publisher's
+	// settings. See docs/production.md#strict.
 	AcceptWarnings []string
 }
 

@@ -58,34 +58,7 @@ func (r *Router) Live() error {
 // Ready returns within 2 seconds, or when ctx is canceled. Concurrent calls share their checks.
 // Ready logs a line whenever its result changes.
 //
-// # Database checks
-//
-// Except on SQLite, the inbox or outbox table must be writable. A lock on the whole table fails Ready
-// after three consecutive checks. A read-only database is detected when the pool has a free
-// connection. Ready can pass while handlers wait for row locks.
-//
-// A pool counts as busy after 250 ms. A busy or exhausted pool passes, with these exceptions:
-//   - A custom uow.Beginner is pinged only through its Ping method, unless it embeds uow.SQL(db).
-//   - A limit outside database/sql, as with stdlib.OpenDBFromPool, also applies to the temporary
-//     connection.
-//   - On PostgreSQL, Ready fails if the unit of work has neither held nor obtained a connection for
-//     30 seconds, unless a transaction of the same user has been open for 5 seconds.
-//
-// # Broker checks
-//
-// Ready uses the outermost Ping or IsConnected method. It does not check the publishers passed to
-// AddHandler.
-//   - With package rabbitmq, every subscription must be consuming its queue, and a publisher must be
-//     connected and not blocked. A node that stops responding is detected by its heartbeats.
-//   - With package kafka, a broker must answer. For a subscription, the topic must exist, and neither
-//     the group nor a partition may report an error.
-//   - A watermill-amqp subscriber can be connected without consuming.
-//   - Watermill's subscribers for Kafka, NATS and Redis do not report outages. To add a check, set
-//     SubscriberConfig.Transport.Ping, or wrap a publisher in a type that has a Ping method.
-//
-// The forwarder detects an outage only while it has messages to publish. If another replica publishes
-// them, Ready recovers about Forwarder.MaxPause after the last failure. Several messages that keep
-// failing with unclassified errors look like an outage until another message is published.
+// docs/limits.md#readiness describes what the database and broker checks can detect.
 func (r *Router) Ready(ctx context.Context) error {
 	if err := r.checkState(); err != nil {
 		return r.recordReadiness(err)
