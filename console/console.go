@@ -48,11 +48,10 @@ type Config struct {
 	// Access is required, because the console has no authentication.
 	Access func(*http.Request) Access
 	// Payload returns the text to display for a message's payload. Use it to decode payloads or to
-	// redact secrets. If it is set, payloads cannot be downloaded or edited in the console. Lists
-	// also call it, for the preview of each message of up to 32 KiB. The console displays at most
-	// 1 MiB of the result. A payload search calls it for each message, and compares only its result.
+	// redact secrets. If it is set, payloads cannot be downloaded or edited in the console.
 	//
-	// By default, the console displays the stored payload.
+	// By default, the console displays the stored payload. See
+	// docs/security.md#payloads-in-the-console.
 	Payload func(topic string, msg *message.Message) string
 	// Link is an optional HTTP or HTTPS URL, which the page header shows as "Dashboard".
 	Link string
@@ -65,12 +64,7 @@ type Config struct {
 	// Logger receives errors and one line per change, with the user, the action and the number of
 	// messages.
 	//
-	// A line has up to 20 message IDs. A pause or resume has the field "name". A pause adds "reason",
-	// and Reschedule adds "due". An erasure writes one line per store, with the selection in
-	// "message_uuids", "tenant" and "name", and the counts in "changed", "canceled" and "errors".
-	// A denied change is logged too, but a dry run is not.
-	//
-	// Defaults to [slog.Default].
+	// Defaults to [slog.Default]. See docs/security.md#audit-lines.
 	Logger watermill.LoggerAdapter
 }
 

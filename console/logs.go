@@ -5,7 +5,7 @@ import "github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 // Do not change the Message texts. docs/reference/log-events.md documents them, and users match on
 // them.
 var (
-	// Pause, Resume, Reschedule and Erase add fields; see docs/reference/settings.md#consoleconfiglogger.
+	// Pause, Resume, Reschedule and Erase add fields; see docs/security.md#audit-lines.
 	logChanged = logline.Info{
 		Event:   "console_messages_changed",
 		Message: "The operator's page has changed messages",

@@ -8,14 +8,9 @@ import (
 	"strings"
 )
 
-// Names configures the names of the library's tables.
-//
-// A name may contain lower-case letters, digits and underscores, and must not start with a digit.
-// It is limited to 40 bytes, so that index names, which add a suffix, fit PostgreSQL's limit of 63
-// bytes. The library quotes every name in its SQL.
-//
-// The library's other tables are named after these, with a suffix. For example, pauses are stored in
-// the table Version plus "_pauses".
+// Names configures the names of the library's tables. A name may contain up to 40 lower-case
+// letters, digits and underscores, and must not start with a digit. See
+// docs/databases.md#schemas-and-table-names.
 type Names struct {
 	// Schema is the schema that contains the tables. By default, table names are unqualified, and
 	// the connection's search path resolves them.

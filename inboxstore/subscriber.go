@@ -241,21 +241,13 @@ type SubscriberConfig struct {
 	// Defaults to 1 minute.
 	Lease time.Duration
 	// HandleTimeout limits one delivery of a message that Accept stored. When it expires, the
-	// message's context is canceled. It does not apply to delayed retries of messages that came
-	// from a broker.
+	// message's context is canceled.
 	//
-	// The timeout includes the wait for a free worker. It counts as a failed attempt only if that
-	// wait was shorter than a tenth of HandleTimeout.
-	//
-	// Defaults to 30 minutes.
+	// Defaults to 30 minutes. See docs/durable-inbox.md#timeouts-and-redelivery.
 	HandleTimeout time.Duration
-	// MinRetry and MaxRetry set the exponential backoff after a nack. The delay starts at MinRetry
-	// and doubles up to MaxRetry, with ±20% jitter, and never exceeds MaxRetry.
+	// MinRetry and MaxRetry limit the exponential backoff after a nack or an expired lease.
 	//
-	// After an expired lease, the delay is a random time between MinRetry and a limit. That limit
-	// doubles with each expired lease, from 2 to 32 times MinRetry, and never exceeds MaxRetry.
-	//
-	// They default to 1 second and 5 minutes.
+	// They default to 1 second and 5 minutes. See docs/durable-inbox.md#timeouts-and-redelivery.
 	MinRetry, MaxRetry time.Duration
 	// CloseTimeout is the graceful shutdown timeout: how long messages that are being handled can
 	// continue after the subscription ends. It never extends router.Config.CloseTimeout.

@@ -64,8 +64,7 @@ type WebhookConfig struct {
 	// RefuseChanged makes the webhook respond with 409 if an event has a known ID but a different
 	// body.
 	//
-	// By default, the response is 200 and the first body is kept. That suits senders that put an
-	// attempt counter in the body, and would treat 409 as a failure.
+	// By default, the response is 200 and the first body is kept. See docs/durable-inbox.md#webhooks.
 	RefuseChanged bool
 	// Logger logs events that could not be stored, and events that repeat an ID with a different
 	// body. Payloads are never logged.

@@ -24,12 +24,9 @@ type Envelope struct {
 	// Message is the message to publish. Its ID, payload and metadata are preserved. They are
 	// copied when the envelope is appended.
 	Message *message.Message
-	// IdempotencyKey is an optional business key for deduplication. Messages with the same Tenant
-	// and IdempotencyKey are duplicates, even if their IDs differ. An empty Tenant is treated like
-	// any other tenant.
-	//
-	// If both are empty, a message that is added with a handler's context inherits the tenant of the
-	// handler's message, so that [Store.Erase] can select it.
+	// Tenant and IdempotencyKey are optional. Messages of one tenant with the same key are
+	// duplicates, even if their IDs differ. If both are empty, a handler's outgoing message inherits
+	// the incoming tenant. See docs/outbox.md#tenants.
 	Tenant, IdempotencyKey string
 	// OrderingKey is an optional key for ordered publishing. The message is not published until all
 	// earlier messages with the same key are published or dead.
@@ -41,16 +38,9 @@ type Envelope struct {
 	// the past and the message is not scheduled, it is also the message's due time, so older events
 	// are claimed first.
 	OccurredAt time.Time
-	// DueAt is the earliest time at which the message is published. If it is zero, the message is
-	// due immediately, unless it was delayed with Watermill's delay package: in the message's
-	// metadata, in its context, or in the context that is passed with it.
-	//
-	// The first of those delays applies, with a precision of one second. Without any, the
-	// DefaultDelayGenerator of delay.NewPublisher applies, if that publisher wraps [Store.Publisher] or
-	// was passed to AddHandler. A delay in a context applies to every message with that context, even
-	// without delay.NewPublisher. A message that was delayed before still has that metadata, so use
-	// delay.Message to delay it again. If the delay that applies cannot be parsed, the envelope is
-	// invalid.
+	// DueAt is the earliest time at which the message is published. By default, the message is due
+	// immediately, or after a delay set with Watermill's delay package. See
+	// docs/scheduling.md#scheduled-messages.
 	DueAt time.Time
 }
 

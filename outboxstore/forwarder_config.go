@@ -20,33 +20,20 @@ type ForwarderConfig struct {
 	// Owner is the name stored in the rows that this forwarder leases. It is informational only.
 	// Defaults to the host name, the process ID and a random suffix.
 	Owner string
-	// Topics limits the forwarder to some topics, so that several forwarders can publish one outbox
-	// to different brokers. The rows of other topics stay pending until another forwarder publishes
-	// them. Until then, each of them blocks the later rows with its ordering key. Defaults to every
-	// topic.
-	//
-	// In a router, the filter limits Config.Publisher and every route, and router.New returns an error
-	// if it leaves none of them a topic.
+	// Topics limits the forwarder to some topics. The rows of other topics stay pending until another
+	// forwarder publishes them. Defaults to every topic. See
+	// docs/outbox.md#limiting-a-forwarder-to-some-topics.
 	Topics TopicFilter
 	// Batch is the claim size: the maximum number of rows that one claim leases. A running
 	// forwarder leases up to twice this many rows at a time. Batch must be between 1 and 10,000.
 	// Defaults to 200.
 	Batch int
 	// BatchBytes limits the total size of the payloads and metadata in one claim; see
-	// [ClaimRequest.MaxBytes]. A running forwarder holds at most twice this size plus two messages.
-	// Raise it to publish more large messages in parallel. Defaults to 16 MiB.
+	// [ClaimRequest.MaxBytes]. Defaults to 16 MiB. See docs/outbox.md#throughput.
 	BatchBytes int64
-	// Workers is the maximum number of concurrent publish calls. A publisher that pipelines its
-	// requests benefits from a few hundred. It must be between 1 and 10,000.
-	//
-	// By default, the limit starts at 8 and rises to 64 while calls succeed within a thirtieth of
-	// PublishTimeout. Failed and slower calls lower it again. It stays at 8 for a publisher that
-	// is known to use a database, such as that of watermill-sql or package inboxstore.
-	//
-	// Most publishers wait for the broker in each call, so throughput is at most Workers messages per
-	// round trip, and one per ordering key. Keep Batch at least as large as Workers. Set Workers if the
-	// publisher reaches a database without a field from database/sql, pgx, sqlx or GORM, or if its
-	// destination limits concurrent requests.
+	// Workers is the maximum number of concurrent publish calls, from 1 to 10,000. By default, the
+	// limit adapts between 8 and 64, so set it if the destination limits concurrent requests. See
+	// docs/outbox.md#throughput.
 	Workers int
 	// PerKey limits how many rows of one ordering key a claim leases. If Batch divided by the
 	// number of keys in the last claim is larger, the forwarder uses that as the limit. PerKey must
@@ -67,31 +54,16 @@ type ForwarderConfig struct {
 	// DrainTimeout is the graceful shutdown timeout: how long in-flight publish calls may continue
 	// after the context of Run is canceled. Defaults to 10 seconds.
 	DrainTimeout time.Duration
-	// MaxRejections is the number of rejections at which a row becomes dead. If set, it must be
-	// between 1 and 1,000,000. A publisher panic counts as a rejection.
-	//
-	// By default, the limit is 5 for [ErrRejected] and panics, and a row that fails with
-	// unclassified errors is retried for about 3 hours. Those errors do not count toward the limit
-	// of 5. While the forwarder cannot read their count, it exempts up to 1,000 of a row's earlier
-	// rejections from that limit and its backoff.
-	//
-	// If MaxRejections is set, unclassified errors have the same count, limit and backoff as
-	// ErrRejected. Requeuing, editing or republishing a row resets both counts.
+	// MaxRejections is the number of rejections at which a row becomes dead, from 1 to 1,000,000. By
+	// default, the limit is 5, and unclassified errors are retried for about 3 hours instead. A limit
+	// that you set also applies to those errors, so a partial outage can exhaust it. See
+	// docs/outbox.md#rejection-limit.
 	MaxRejections int
-	// MinRetry and MaxRetry set the exponential backoff after a rejection or a busy destination.
-	// The delay starts at MinRetry and doubles up to MaxRetry, with ±20% jitter, and never exceeds
-	// MaxRetry. They default to 5 seconds and 5 minutes. See also MaxPause.
+	// MinRetry and MaxRetry are the first and the longest delay after a rejection or a busy
+	// destination. They default to 5 seconds and 5 minutes. See docs/outbox.md#backoff.
 	MinRetry, MaxRetry time.Duration
-	// MaxPause is the maximum backoff during an outage. Defaults to 30 seconds.
-	//
-	// These backoffs start at 1 second and double up to MaxPause:
-	//   - between claims while the broker is unavailable
-	//   - before retrying a row whose failure could be due to either the message or the broker
-	//   - while the database is unavailable, with an additional cap of 5 seconds
-	//
-	// These start at MinRetry, and double up to MaxPause or MaxRetry, whichever is lower:
-	//   - for a busy topic, although a very large backlog can raise the cap to MaxRetry
-	//   - after an unclassified error that counts as a rejection, unless MaxRejections is set
+	// MaxPause is the maximum backoff during an outage. Defaults to 30 seconds. See
+	// docs/outbox.md#backoff.
 	MaxPause time.Duration
 	// Classifier assigns a class to the publish errors that the publisher did not classify. To use a
 	// function, convert it to [ClassifierFunc]. By default, those errors stay unclassified.

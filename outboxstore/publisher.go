@@ -24,13 +24,8 @@ type PublisherConfig struct {
 	// fields set with [SetDetails]. Describe must be safe for concurrent use.
 	Describe func(e *Envelope)
 	// AutoCommit makes Publish insert its messages in one new transaction if none of their contexts
-	// has a transaction. Use it for a publisher that handlers share with other code, such as HTTP
-	// endpoints.
-	//
-	// Publish still returns an error if a context's transaction has ended or belongs to another unit
-	// of work. It also returns [uow.ErrNoTransaction] if the calling goroutine runs a handler or a Do
-	// callback whose context a message does not have. To commit a message separately there, give it
-	// [uow.Detach] of that context. A leased handler's messages are buffered, unless its outbox is off.
+	// has a transaction. In a handler or a Do callback, a message without that context still fails
+	// with [uow.ErrNoTransaction]. See docs/outbox.md#publishing-with-or-without-a-transaction.
 	AutoCommit bool
 }
 

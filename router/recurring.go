@@ -21,47 +21,17 @@ import (
 )
 
 // Recurring describes a message that is appended to the outbox at each tick of a cron expression.
-// Each tick is appended once, however many replicas run. See [Config.Recurring] and [Tick].
-//
-// If replicas have different topics, payloads or metadata, a tick has the message of the replica
-// that was first. Ticks follow the database's clock, or the process's clock with an in-memory
-// outbox.
-//
-// Each replica reads and updates a schedule's rows in outbox_messages_schedules and
-// outbox_messages_recurring once a minute. The rows of a removed schedule or a former service name
-// stay, and you can delete them.
+// Each tick is appended once, however many replicas run. See [Config.Recurring], [Tick] and
+// docs/scheduling.md#recurring-messages.
 type Recurring struct {
-	// Name identifies the schedule within the service. The message ID derives from Name and the
-	// tick. A new name starts a new schedule, without past ticks. Name is required and can be at most
-	// 127 bytes long. Surrounding spaces are ignored.
-	//
-	// Services that share the tables can use the same name if each sets Config.Service and has its own
-	// topic. With Config.NewService, a new service name starts without missed ticks.
+	// Name identifies the schedule within the service. A new name starts a new schedule, without past
+	// ticks. Name is required and can be at most 127 bytes long. Surrounding spaces are ignored.
 	Name string
 	// Cron has the five fields minute, hour, day of month, month and day of week, optionally preceded
-	// by a seconds field. It can also be a macro such as "@daily". It is required.
-	//
-	// There is no year field, so EventBridge's format is rejected. So is an expression that never
-	// fires. Names can be in any letter case, and Sunday is 0 or 7. If neither day field starts with
-	// "*", one match suffices. Examples:
-	//   - "*/15 * * * *": every 15 minutes
-	//   - "0 9-17/2 * * mon-fri": every second hour from 09:00 to 17:00 on weekdays
-	//   - "0 0 1,15 * fri": on the 1st, on the 15th and on every Friday
-	//   - "0 0 L * *": on the last day of the month
-	//   - "0 0 * * 1#2,5L": on the second Monday and the last Friday of the month
-	//   - "*/10 * * * * *": every 10 seconds
-	//   - "@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually": at the start
-	//     of the period. A week starts on Sunday.
-	//
-	// After a change of Cron, a missed tick is sent only if both expressions have it and it is less
-	// than a minute late. After a change of Location, none is sent. Another spelling of the same
-	// times is not a change.
+	// by a seconds field. It can also be a macro such as "@daily". It is required. See
+	// docs/scheduling.md#cron-expressions.
 	Cron string
-	// Location is the time zone of Cron. A fixed time that daylight saving skips fires once, at the
-	// change. A fixed time that is repeated fires only the first time. An expression whose minute or
-	// hour starts with "*" fires whenever the clock shows a matching time. Defaults to UTC.
-	//
-	// If your container image has no time zone database, import time/tzdata for time.LoadLocation.
+	// Location is the time zone of Cron. Defaults to UTC. See docs/scheduling.md#time-zones.
 	Location *time.Location
 	// Topic is the message's topic. It is required.
 	Topic string
@@ -70,8 +40,8 @@ type Recurring struct {
 	// Metadata is copied to every message. The router adds the keys "watermill-inbox-schedule" and
 	// "watermill-inbox-tick". Their values are Name, and the tick in RFC 3339 format, in UTC.
 	Metadata message.Metadata
-	// CatchUp is how many of the latest ticks are sent after an outage. Earlier ticks are skipped and
-	// logged, unless they are less than a minute late. It can be at most 1,000. Defaults to 1.
+	// CatchUp is how many of the latest ticks are sent after an outage, up to 1,000. Defaults to 1.
+	// See docs/scheduling.md#missed-ticks.
 	CatchUp int
 }
 

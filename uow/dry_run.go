@@ -6,18 +6,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
-// DryRun shows what [Ambient] would change. Every call runs on the pool, so its writes are not rolled back
-// with the unit of work. These calls of a handler or Do callback are logged once for each path of calls,
-// with a remedy:
+// DryRun logs the calls of a handler or Do callback that [Ambient] would change, each with a
+// remedy. Every call runs on the pool, so its writes are not rolled back with the unit of work.
+// On SQLite, every call fails.
 //
-//   - a call without the context
-//   - a Commit, a transaction without a Commit, or another isolation level
-//   - on PostgreSQL, a failed statement in a unit of work that then succeeds
-//   - a call on a *sql.Conn, a canceled statement, or a statement that would be refused
-//
-// A dry run cannot see every difference; see docs/repositories.md.
-//
-// On SQLite, every call fails, because a write would wait for the lock of its own handler.
+// A dry run cannot see every difference. See docs/repositories.md#dry-run.
 func DryRun() AmbientOption { return func(o *ambient.Options) { o.DryRun = true } }
 
 var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because a write on the pool would wait for the lock of its own handler; " +

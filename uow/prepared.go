@@ -24,20 +24,10 @@ const (
 // SQLOption configures [SQL] and [SQLX].
 type SQLOption func(*stdBeginner)
 
-// Unprepared disables the cache of prepared statements. By default, the stores prepare each
-// statement that has arguments once per connection, which saves a round trip with lib/pq and
-// parsing time with SQLite.
-//
-// Use Unprepared behind a connection pooler that assigns a server connection per transaction, such
-// as PgBouncer in transaction mode. There, a prepared statement may be missing in the next
-// transaction, or its name may refer to another client's statement. With lib/pq, also add
-// binary_parameters=yes to the connection string to avoid the extra round trip.
-//
-// Without this option, the stores' startup checks return [ErrStatementsShared] if they detect such
-// a pooler. Detection is unreliable if the pool is limited to one connection.
-//
-// The option has no effect with MySQL or pgx, which do not use the cache. The exception is pgx
-// wrapped in another driver, for example for tracing.
+// Unprepared disables the stores' cache of prepared statements. Use it behind a connection pooler
+// that assigns a server connection per transaction, such as PgBouncer in transaction mode.
+// Without it, the startup checks return [ErrStatementsShared] if they detect such a pooler. See
+// docs/databases.md#drivers-and-pgbouncer.
 func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true } }
 
 // statements is the cache of the stores' prepared statements. A nil *statements caches nothing.

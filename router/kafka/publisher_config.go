@@ -22,9 +22,7 @@ type PublisherConfig struct {
 	// Defaults to [DefaultMarshaler].
 	Marshaler Marshaler
 	// Timeout is how long a message waits for Kafka's acknowledgment. Keep it below the forwarder's
-	// PublishTimeout. After a timeout, the messages of that partition wait only a fortieth of this time,
-	// until the partition acknowledges a record or has had no failure for five times Timeout. Each waiting key
-	// occupies a forwarder's worker meanwhile, so raise Workers if thousands of keys can wait. Defaults to 10 seconds.
+	// PublishTimeout. Defaults to 10 seconds. See docs/kafka.md#unavailable-partitions.
 	Timeout time.Duration
 	// Options configure the franz-go client, for example with TLS, SASL or compression. They override
 	// the publisher's defaults, but cannot disable idempotence or lower the required acknowledgments.

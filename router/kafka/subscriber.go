@@ -30,12 +30,8 @@ type SubscriberConfig struct {
 	// InFlight is the maximum number of messages that one subscription delivers concurrently, from 1
 	// to 65,535. The database pool needs up to one connection per message in flight.
 	//
-	// A partition is not fetched while it has 8 MiB of unfinished records, or 2,048 records plus four times
-	// InFlight. A subscription stops fetching at 128 MiB, so blocked partitions with large records can delay
-	// the others. franz-go also buffers 4 MiB per broker and 32 MiB of decompressed records.
-	//
-	// Defaults to 16. Package router replaces the default with twice router.BatchConfig.MaxMessages
-	// for a batch handler, and with four times router.SubscriberConfig.Batch if that is above 1.
+	// Defaults to 16, which package router adapts to the batch size. See
+	// docs/kafka.md#concurrency-and-memory.
 	InFlight int
 	// Unmarshaler decodes the records. If it returns a message without an ID, the subscriber derives
 	// the ID from the record, unless router.SubscriberConfig.MessageID has a fallback ID.

@@ -15,20 +15,8 @@ import (
 // Marshaler converts between Watermill messages and AMQP messages. It is the default marshaler of
 // this package's publisher and subscriber, and also works with watermill-amqp.
 //
-// Unmarshaling never fails. Headers of every type become metadata. Properties also become metadata,
-// under keys such as [MetadataContentType].
-//
-// The ID of an incoming message comes from the header named by UUIDHeader, or else from the
-// message-id property. If both are missing, the ID is empty. Outgoing messages carry the ID in that
-// header, and also in the property unless [MetadataMessageID] is set or the ID exceeds 255 bytes.
-//
-// Marshal returns [ErrInvalid] for:
-//   - a metadata key or property value above 255 bytes
-//   - more than 8,191 headers, besides the ID
-//   - headers above 124 KiB in total, counting 6 extra bytes for each; the publisher allows less if
-//     the connection has negotiated a smaller frame size
-//   - an invalid [MetadataExpiration], [MetadataPriority] or [MetadataTimestamp]
-//   - the metadata keys CC and BCC, which RabbitMQ reads as routing keys
+// Unmarshaling never fails: headers of every type and properties become metadata. Marshal returns
+// [ErrInvalid] for metadata that RabbitMQ cannot carry. See docs/formats.md#amqp-headers.
 type Marshaler struct {
 	// Transient publishes non-persistent messages, which can be lost when the broker restarts. By
 	// default messages are persistent.

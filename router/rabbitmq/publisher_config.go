@@ -23,20 +23,12 @@ type PublisherConfig struct {
 	// Connection.AmqpURI can list several nodes of a cluster; see the package documentation.
 	wmamqp.Config
 
-	// Credentials returns the user name and password for a new connection. They replace those in
-	// Connection.AmqpURI, except that an empty user name selects the user in the URI. The function
-	// is called before each attempt to connect, and its context expires after 10 seconds.
+	// Credentials returns the user name and password for a new connection. It must be safe for
+	// concurrent use, and should return the same token until it is about to expire. Its errors are
+	// logged, so they must not contain secrets.
 	//
-	// It is also called when the broker denies an operation. If the result has changed, the
-	// connection is reopened, so return the same token until it is about to expire.
-	//
-	// An error from the function never counts as a rejection of a message. The error is logged, so
-	// it must not contain secrets. By default, the credentials in the URI are used.
-	//
-	// One result is used for all nodes. During an outage, the function can be called ten times per
-	// second, so cache expensive credentials. While connecting, its error or a rejected login
-	// counts as a broker outage. It must be safe for concurrent use, and cannot be combined with
-	// Connection.AmqpConfig.SASL. Close cancels its context.
+	// By default, the credentials in Connection.AmqpURI are used. See
+	// docs/rabbitmq-connections.md#rotating-credentials.
 	Credentials func(ctx context.Context) (username, password string, err error)
 	// AllowUnroutable treats a message as published even if no queue is bound for it. The broker
 	// discards such a message. This suits a fanout exchange that may have no subscribers yet. By

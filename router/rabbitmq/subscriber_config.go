@@ -22,35 +22,22 @@ type SubscriberConfig struct {
 	// [PublisherConfig.Credentials]. By default, the credentials in Connection.AmqpURI are used.
 	Credentials func(ctx context.Context) (username, password string, err error)
 
-	// InFlight is the maximum number of messages that one subscription delivers concurrently, from
-	// 1 to 65,535. The database pool needs up to one connection per message in flight, but only one
-	// for a batch handler.
+	// InFlight is the maximum number of messages that one subscription delivers concurrently, from 1
+	// to 65,535. The database pool needs up to one connection per message in flight.
 	//
-	// If InFlight is above 1, the prefetch count is twice InFlight, so up to InFlight more messages
-	// wait in the process. If it is 1, the prefetch count is 1, which preserves the order after a
-	// nack. If the handler has a router.SubscriberConfig.OrderingKey and InFlight is above 1, it is
-	// four times InFlight, because messages also wait for earlier messages with their key.
-	//
-	// When a shared transaction fails, its messages can fall back to separate transactions. With a
-	// Batch of 100, an unlimited pool can then open 400 connections.
-	//
-	// Defaults to Consume.Qos.PrefetchCount if that is above 1; the preset configurations of
-	// watermill-amqp set it to 1. Otherwise it defaults to 16. Package router replaces the 16 with
-	// twice router.BatchConfig.MaxMessages for a batch handler, and with four times
-	// router.SubscriberConfig.Batch if that is above 1.
+	// Defaults to Consume.Qos.PrefetchCount if that is above 1, or else to 16, which package router
+	// adapts to the batch size. See docs/rabbitmq.md#concurrency-prefetch-and-ordering.
 	InFlight int
 	// CloseTimeout is how long an ending subscription waits for delivered messages to be acked or
 	// nacked. Their contexts are canceled before the wait. The broker redelivers any messages that
 	// remain after the timeout. Defaults to 5 seconds.
 	CloseTimeout time.Duration
-	// DeliveryLimit tells the subscriber the delivery limit of a quorum queue, if a RabbitMQ policy
-	// sets that limit. It does not change the queue. Once a message has used half of the limit, a
-	// router with an inbox moves it into the inbox, so that the broker cannot drop it.
+	// DeliveryLimit tells the subscriber the delivery limit that a RabbitMQ policy sets for a quorum
+	// queue. At half of the limit, the router moves a message into the inbox, so that the broker
+	// cannot drop it. A negative value disables this move.
 	//
-	// A negative value disables this move. Use it if a policy gives the queue a dead-letter
-	// exchange. A dead-letter exchange in Queue.Arguments also disables the move.
-	//
-	// Defaults to x-delivery-limit in Queue.Arguments, or else to RabbitMQ 4's default of 20.
+	// Defaults to x-delivery-limit in Queue.Arguments, or else to 20. See
+	// docs/rabbitmq.md#delivery-limit.
 	DeliveryLimit int
 }
 
