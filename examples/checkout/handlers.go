@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// addHandlers adds the steps of the saga to r. Remote calls run in leased mode and return their
-// result as a message. State changes run in transactions.
+// addHandlers adds the steps of the saga to r. Remote calls run in leased mode. State changes run
+// in transactions.
 //
 // A charge request is dead after the last delay in backoff. Keep the sum of the delays below
 // paymentTimeout, so that a provider outage releases the stock early.
@@ -26,13 +26,13 @@ func (s *shop) addHandlers(r *router.Router, subscriber message.Subscriber, back
 	})
 	// No step compensates for the remaining steps, so their retries are unlimited.
 	unlimited := router.Retry{Pauses: backoff, MaxAttempts: -1}
-	reversals := router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased, Retry: unlimited})
+	leased := router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased, Retry: unlimited})
 	events := router.Configure(subscriber, router.SubscriberConfig{Retry: unlimited})
 
 	r.AddHandler("charge", topicCharge, charges, topicChargeResult, nil, s.charge)
 	r.AddConsumerHandler("charge_result", topicChargeResult, events, s.onChargeResult)
-	r.AddConsumerHandler("timeout", topicTimeout, events, s.onTimeout)
-	r.AddHandler("reverse", topicReverse, reversals, topicReversalResult, nil, s.reverse)
+	r.AddConsumerHandler("timeout", topicTimeout, leased, s.onTimeout)
+	r.AddHandler("reverse", topicReverse, leased, topicReversalResult, nil, s.reverse)
 	r.AddConsumerHandler("reversal_result", topicReversalResult, events, onReversalResult)
 }
 
@@ -70,12 +70,32 @@ func (s *shop) onChargeResult(msg *message.Message) error {
 	}
 }
 
+// onTimeout asks the provider before it abandons an order. After an outage, an overdue timeout can
+// overtake a result that is already waiting, so a pending order may have been paid in time.
 func (s *shop) onTimeout(msg *message.Message) error {
 	p, err := decode(msg.Payload)
 	if err != nil {
 		return err
 	}
-	return s.decide(msg.Context(), p.Order, reversing, "payment timed out")
+	current, _, err := s.status(msg.Context(), p.Order)
+	if err != nil || current != pending {
+		return err
+	}
+	status, err := s.payments.lookup(msg.Context(), p.Order)
+	if err != nil {
+		return err
+	}
+	// A leased handler has no transaction, so it opens one after the remote call.
+	return s.work.Do(msg.Context(), func(ctx context.Context) error {
+		switch status {
+		case statusCharged:
+			return s.decide(ctx, p.Order, confirmed, "paid")
+		case statusDeclined:
+			return s.decide(ctx, p.Order, declined, "card declined")
+		default:
+			return s.decide(ctx, p.Order, reversing, "payment timed out")
+		}
+	})
 }
 
 // onChargeDead runs when every attempt to charge has failed. That is not a decline: the provider may

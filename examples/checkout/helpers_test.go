@@ -110,6 +110,17 @@ func (f *fixture) place(id, card string) {
 	require.NoError(f.t, f.shop.place(f.t.Context(), o))
 }
 
+// placeWithDelayedCharge places an order whose charge reaches the provider at network.flush. It
+// pauses the consumer "charge", so that no retry arrives earlier.
+func (f *fixture) placeWithDelayedCharge(id string) {
+	f.t.Helper()
+	f.net.fault = delayRequest
+	f.place(id, cardGood)
+	require.ErrorIs(f.t, f.Advance(0), errNetwork)
+	f.pause("charge")
+	f.net.fault = healthy
+}
+
 func (f *fixture) pause(consumer string) {
 	f.t.Helper()
 	_, err := f.Inbox.Pause(f.t.Context(), inbox.Pause{Name: consumer})

@@ -16,7 +16,14 @@ import (
 
 const schema = `
 CREATE TABLE stock (item text PRIMARY KEY, available integer NOT NULL);
-CREATE TABLE orders (id text PRIMARY KEY, item text NOT NULL, state text NOT NULL, reason text NOT NULL)`
+CREATE TABLE orders (
+	id        text PRIMARY KEY,
+	item      text NOT NULL,
+	state     text NOT NULL,
+	reason    text NOT NULL,
+	placed_at text NOT NULL DEFAULT CURRENT_TIMESTAMP
+);
+CREATE INDEX orders_unfinished ON orders (placed_at) WHERE state IN ('pending', 'reversing');`
 
 const paymentTimeout = 15 * time.Minute
 
@@ -63,7 +70,8 @@ func (s *shop) place(ctx context.Context, o order) error {
 		return errors.New("an order needs a customer and a positive amount")
 	}
 	return s.work.Do(ctx, func(ctx context.Context) error {
-		inserted, err := exec(ctx, `INSERT INTO orders VALUES ($1, $2, $3, 'placed') ON CONFLICT DO NOTHING`, o.ID, o.Item, pending)
+		inserted, err := exec(ctx, `INSERT INTO orders (id, item, state, reason) VALUES ($1, $2, $3, 'placed') ON CONFLICT DO NOTHING`,
+			o.ID, o.Item, pending)
 		if err != nil || !inserted {
 			return err
 		}

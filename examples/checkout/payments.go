@@ -17,6 +17,7 @@ import (
 type paymentStatus string
 
 const (
+	statusNone     paymentStatus = "none" // the provider has no record of the key
 	statusCharged  paymentStatus = "charged"
 	statusDeclined paymentStatus = "declined"
 	statusRefunded paymentStatus = "refunded" // reversed after a charge
@@ -36,6 +37,11 @@ type paymentClient struct {
 func (c paymentClient) charge(ctx context.Context, key, card string, cents int) (paymentStatus, error) {
 	form := url.Values{"card": {card}, "cents": {strconv.Itoa(cents)}}
 	return c.post(ctx, "/charges", key, form, statusCharged, statusDeclined, statusRefunded, statusVoided)
+}
+
+// lookup returns the provider's status for key, and changes nothing.
+func (c paymentClient) lookup(ctx context.Context, key string) (paymentStatus, error) {
+	return c.post(ctx, "/lookups", key, nil, statusNone, statusCharged, statusDeclined, statusRefunded, statusVoided)
 }
 
 // reverse refunds the charge with this key, if there is one, and blocks later charges with the key.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -36,6 +37,10 @@ func newFakeProvider() *fakeProvider {
 func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key, card := r.Header.Get("Idempotency-Key"), r.FormValue("card")
 	cents, _ := strconv.Atoi(r.FormValue("cents")) // a reversal has no amount
+	if r.URL.Path == "/lookups" {
+		_, _ = fmt.Fprintf(w, `{"status":%q}`, cmp.Or(f.payment(key).status, statusNone))
+		return
+	}
 
 	f.mu.Lock()
 	p := f.payments[key]

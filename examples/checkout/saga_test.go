@@ -79,16 +79,15 @@ func TestPausedChargesContinueOrTimeOut(t *testing.T) {
 	require.Equal(t, 1, f.net.charges)
 }
 
-func TestResultAfterTimeoutIsRefunded(t *testing.T) {
+func TestChargeAfterTimeoutIsRefunded(t *testing.T) {
 	f := newFixture(t)
-	f.pause("charge_result")
 	f.pause("reverse")
-	f.place("1", cardGood)
+	f.placeWithDelayedCharge("1")
 	require.NoError(t, f.Advance(paymentTimeout))
-	f.expect("1", reversing, chargedOnce, 0)
+	f.expect("1", reversing, payment{}, 0)
 
-	f.resume("charge_result")
-	require.NoError(t, f.Advance(0))
+	f.net.flush()
+	require.NoError(t, f.Deliver(topicChargeResult, encode(topicChargeResult, payload{Order: "1", Status: statusCharged})))
 	f.expect("1", reversing, chargedOnce, 0) // the lamp may already belong to another order
 
 	f.resume("reverse")
@@ -163,10 +162,14 @@ func TestDuplicatesChangeNothing(t *testing.T) {
 	f.place("paid", cardGood)
 	f.place("paid", cardGood)
 	require.NoError(t, f.Advance(0))
-	f.pause("charge_result")
-	f.place("late", cardGood)
+	require.Equal(t, 1, f.net.charges)
+	f.pause("reverse")
+	f.placeWithDelayedCharge("late")
 	require.NoError(t, f.Advance(paymentTimeout))
-	f.resume("charge_result")
+	f.net.flush()
+	f.resume("charge")
+	f.resume("reverse")
+	charges := f.net.charges
 
 	f.place("paid", cardGood)
 	f.place("late", cardGood)
@@ -180,7 +183,7 @@ func TestDuplicatesChangeNothing(t *testing.T) {
 	}
 	f.expect("paid", confirmed, chargedOnce, 1)
 	f.expect("late", refunded, refundedOnce, 1)
-	require.Equal(t, 2, f.net.charges)
+	require.Equal(t, charges, f.net.charges)
 }
 
 func TestMalformedChargeRequestIsDead(t *testing.T) {
@@ -190,21 +193,33 @@ func TestMalformedChargeRequestIsDead(t *testing.T) {
 }
 
 func TestEraseRemovesCardAndOrderStillEnds(t *testing.T) {
-	f := newFixture(t)
-	f.net.fault = loseResponse
-	f.place("erased", "card-secret")
-	f.place("other", cardGood)
-	require.ErrorIs(t, f.Advance(0), errNetwork)
-	require.Equal(t, 2, f.storedCopies("card-secret"), "the published request and its retry")
+	for name, test := range map[string]struct {
+		fault    fault
+		want     state
+		paid     payment
+		reserved int
+	}{
+		"before the charge": {loseRequest, canceled, voided, 1},
+		"after the charge":  {loseResponse, confirmed, chargedOnce, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.net.fault = test.fault
+			f.place("erased", "card-secret")
+			f.place("other", cardGood)
+			require.ErrorIs(t, f.Advance(0), errNetwork)
+			require.Equal(t, 2, f.storedCopies("card-secret"), "the published request and its retry")
 
-	require.NoError(t, f.shop.erase(t.Context(), "customer-erased"))
-	require.Zero(t, f.storedCopies("card-secret"))
-	require.Equal(t, 2, f.storedCopies(cardGood))
+			require.NoError(t, f.shop.erase(t.Context(), "customer-erased"))
+			require.Zero(t, f.storedCopies("card-secret"))
+			require.Equal(t, 2, f.storedCopies(cardGood))
 
-	f.net.fault = healthy
-	require.NoError(t, f.Advance(paymentTimeout))
-	f.expect("erased", refunded, refundedOnce, 1)
-	f.expect("other", confirmed, chargedOnce, 1)
+			f.net.fault = healthy
+			require.NoError(t, f.Advance(paymentTimeout))
+			f.expect("erased", test.want, test.paid, test.reserved)
+			f.expect("other", confirmed, chargedOnce, test.reserved)
+		})
+	}
 }
 
 // storedCopies counts the messages in the inbox and the outbox whose payload contains text.
