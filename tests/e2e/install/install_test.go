@@ -30,11 +30,13 @@ var adapters = []string{library + "/router/kafka", library + "/router/rabbitmq/a
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 
-// TestInstall installs from a one-commit repository of the working tree, before and after its first release.
+// TestInstall installs from a one-commit repository of the working tree: from a clone, and with go get
+// before and after the first release.
 // Run it with -count=1: the test result cache does not see the files that git reads.
 func TestInstall(t *testing.T) {
 	testutil.Extended(t)
 	remote := repository.New(t, root)
+	t.Run("Clone", func(t *testing.T) { installFromClone(t, remote) })
 	t.Run("Untagged", func(t *testing.T) {
 		commit := repository.Run(t, remote, "git", "rev-parse", "main")
 		from := source{environ(t, remote), "main", `v0\.0\.0-\d{14}-` + commit[:12]}

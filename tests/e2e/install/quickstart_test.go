@@ -19,7 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
-// readmeProgramRuns follows the first two steps of docs/getting-started.md.
 func (from source) readmeProgramRuns(t *testing.T) {
 	s := from.newService(t)
 	program, err := os.ReadFile(root + "/examples/quickstart/main.go")
@@ -27,8 +26,14 @@ func (from source) readmeProgramRuns(t *testing.T) {
 	s.write("main.go", string(program))
 	s.run("go", "get", library+"@"+s.version)
 	s.run("go", "mod", "tidy")
-	s.run("go", "build", "-o", "service", ".")
 	s.run("go", "install", library+"/cmd/watermill-inbox@"+s.version)
+	s.runQuickstart()
+}
+
+// runQuickstart follows the first two steps of docs/getting-started.md, after the installation.
+func (s service) runQuickstart() {
+	t := s.t
+	s.run("go", "build", "-o", "service", ".")
 
 	dsn, url := servicetest.PostgresDSN(t), servicetest.AMQPURL(t)
 	db, err := sqlx.Open("postgres", dsn)
