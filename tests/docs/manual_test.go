@@ -50,11 +50,11 @@ func TestGuidesHaveNoReleaseHistory(t *testing.T) {
 	history := regexp.MustCompile(`(?i)\b(earlier|older|old|previous|former|past)\s+releases?\b|\b(formerly|since\s+release)\b`)
 	hash := regexp.MustCompile("[ `(/]([0-9a-f]{7,40})[\\s`).,]")
 	for name, text := range writtenPages(t) {
-		if name == "formats.md" { // identifies each storage format by its commit
+		if name == "formats.md" || name == "upgrade-notes.md" { // these identify untagged releases by their commits
 			continue
 		}
 		if name != "upgrading.md" && name != "guarantees.md" { // these describe compatibility between releases
-			assert.Empty(t, history.FindAllString(text, -1), "%s: move release history to UPGRADE-NOTES.md", name)
+			assert.Empty(t, history.FindAllString(text, -1), "%s: move release history to docs/upgrade-notes.md", name)
 		}
 		for _, m := range hash.FindAllStringSubmatch(text, -1) {
 			assert.NotRegexp(t, `\d[a-f]|[a-f]\d`, m[1], "%s cites a commit", name)
@@ -69,7 +69,7 @@ func TestReleaseNotesAreShort(t *testing.T) {
 	require.NotEmpty(t, releases)
 	for _, release := range releases {
 		heading, notes, _ := strings.Cut(release, "\n")
-		assert.LessOrEqual(t, len(strings.Fields(notes)), 600, "%s: describe the release, and move upgrade steps to UPGRADE-NOTES.md", heading)
+		assert.LessOrEqual(t, len(strings.Fields(notes)), 600, "%s: describe the release, and move upgrade steps to docs/upgrade-notes.md", heading)
 	}
 }
 

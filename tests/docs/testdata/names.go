@@ -23,6 +23,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	v3 "github.com/ThreeDotsLabs/watermill-amqp/v3/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
+	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -113,6 +114,9 @@ var (
 func newSubscriber(consumer string) message.Subscriber
 func queue(consumer string) message.Subscriber
 func handle(*message.Message) error
+func bill(*message.Message) ([]*message.Message, error)
+func withHeaders(message.HandlerFunc) message.HandlerFunc
+func decorate(message.Publisher) (message.Publisher, error)
 func charge(ctx context.Context, tx *sql.Tx, msg *message.Message) error
 func checkAccount(ctx context.Context, tx *sqlx.Tx, account string) error
 func orderPlaced(ctx context.Context, order, account string) *message.Message
