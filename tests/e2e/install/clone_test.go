@@ -24,7 +24,7 @@ func installFromClone(t *testing.T, remote string) {
 
 	s.dir = shop
 	s.run("sh", "-ec", shellBlock(t, "README.md", "go install"))
-	s.runQuickstart()
+	t.Run("QuickstartRuns", func(t *testing.T) { service{s.source, t, shop}.runQuickstart() })
 
 	const example = "/router/kafka"
 	replace, imports := shellBlock(t, "README.md", example), "package main\n"
