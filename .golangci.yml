@@ -262,7 +262,7 @@ linters:
       - path-except: (^|/)examples/
         linters: [staticcheck]
         text: "is deprecated: .*plumbing"
-      # The library requires an older Watermill and an older lib/pq than the workspace has: see CONTRIBUTING.md.
+      # The library requires an older Watermill and an older lib/pq than the workspace has: see ARCHITECTURE.md.
       - linters: [govet, staticcheck]
         text: AddNoPublisherHandler is deprecated|pq\.ErrorCode (is deprecated|should be inlined)
 

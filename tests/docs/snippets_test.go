@@ -34,6 +34,9 @@ func TestSnippetsCompile(t *testing.T) {
 	setups := slices.Collect(maps.Values(transportSetups(t)))
 	checked := 0
 	for path, text := range tree(t, ".md") {
+		if path == root+"/docs/sagas.md" {
+			continue // TestGuideQuotesTheExample compares its code with examples/checkout
+		}
 		for _, at := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatchIndex(text, -1) {
 			if slices.Contains(setups, text[at[2]:at[3]]) {
 				continue // tests/e2e/brokers compiles it, which saves building the broker clients here

@@ -3,24 +3,7 @@
 //
 // It is a separate package so that only its users link watermill-sql.
 //
-// # Limits
-//
-// These limits apply to watermill-sql v3 and v4:
-//
-//   - If a handler has no Joiner, and a subscriber wrapper hides the transaction in another value, such as
-//     a repository, a crash can lose the handler's writes. The router logs watermill_sql_wrapped. If the
-//     wrapper hides both the context and the subscriber's name, that warning needs an Unwrap method on it.
-//   - After a serialization failure, a deadlock, a lost connection, or a commit or rollback by the handler,
-//     all messages that were fetched in the transaction are redelivered. The inbox skips those whose inbox
-//     rows were committed.
-//   - If a handler rolls back the transaction or leaves it unusable, its message backs off as after a nack,
-//     and never becomes dead.
-//   - If a handler sets a search_path or role that hides watermill-sql's tables, its message is redelivered
-//     indefinitely. Run SET LOCAL search_path TO DEFAULT and SET LOCAL ROLE NONE before the handler returns.
-//   - While a consumer is paused, watermill-sql keeps the connection of each held message. If that exhausts
-//     the pool, the router notices the resume only at the subscriber's AckDeadline.
-//
-// A joined handler's dead hook can also block the subscription; see middleware.DeadHook.
+// For the limits, which apply to watermill-sql v3 and v4, see docs/limits.md#watermill-sql-transactions.
 package wmsqluow
 
 import (
