@@ -43,6 +43,12 @@ endif
 # also without inlining. These targets get the same flags, so that the linter and the tests share their builds.
 docs verify lint test test-extended test-release: GOFLAGS += -trimpath -gcflags=all=-dwarf=false '-gcflags=$(LIBRARY)/tests/...=-dwarf=false -l' '-ldflags=-s -w'
 
+# A first make test spends half of its time compiling, and disabling inlining saves almost a third of that. The standard
+# library and SQLite keep it, because they do most of the tests' work. .ci/run compiles the library with inlining.
+ifndef BEFORE_EXTENDED
+test: GOFLAGS += '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false -gcflags=modernc.org/...=-dwarf=false
+endif
+
 WITH_SERVICES := go run ./tests/services/run $(if $(TIMES),-times)
 WITHOUT       := env -u WATERMILL_INBOX_POSTGRES_DSN -u WATERMILL_INBOX_AMQP_URL -u WATERMILL_INBOX_PGBOUNCER_DSN
 WITHOUT       += -u WATERMILL_INBOX_REDIS_URL -u WATERMILL_INBOX_MYSQL_DSN

@@ -76,6 +76,23 @@ func TestPlansListExistingPackages(t *testing.T) {
 	}
 }
 
+func TestFirstTierSkipsExactlyTheListedTests(t *testing.T) {
+	found, err := core.list("../../..")
+	require.NoError(t, err)
+	pattern, skipped := regexp.MustCompile(matchAny(extendedTests)), map[string][]string{}
+	for _, file := range found.files {
+		for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
+			if core.includes(file.dir) && pattern.Match(match[1]) {
+				skipped[file.dir] = append(skipped[file.dir], string(match[1]))
+			}
+		}
+	}
+	assert.Len(t, skipped, len(extendedTests))
+	for dir, names := range extendedTests {
+		assert.ElementsMatch(t, names, skipped[dir], dir)
+	}
+}
+
 func TestAnotherTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
 	assert.Equal(t, []string{"-skip=" + matchAny(preRelease.tests, coreInCI.tests)}, extended.flags)
 	for _, p := range []plan{preRelease, coreInCI} {

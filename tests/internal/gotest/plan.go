@@ -26,13 +26,26 @@ var (
 	// extendedOnly lists the packages that make test leaves to .ci/run.
 	extendedOnly = []string{
 		// costs, compatibility and the models
-		"tests/compat", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/patterns",
+		"tests/compat", "tests/e2e/allocations", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/patterns",
 		// MariaDB, Kafka, and other drivers and versions
 		"tests/e2e/mysql", "tests/e2e/kafka", "router/kafka", "router/rabbitmq/amqpv3", "uow/pgxuow", "uow/wmsqlv4",
 		// features that other packages also test, here in compiled programs
 		"examples/orders", "tests/e2e/cli",
 		// the test tools themselves
 		"tests/internal/gotest", "internal/testutil/services", "tests/services/run", "internal/testutil/services/servicetest",
+	}
+	// extendedTests lists the expensive tests of costs, models, load and driver modes that make test leaves to .ci/run.
+	// They do not call testutil.Extended, because the short entries of the matrix must run them.
+	extendedTests = map[string][]string{
+		"console":           {"TestE9_OpenPageCostsLittle"},
+		"examples/checkout": {"TestRandomInterleavingsKeepMoneyAndStockConsistent"},
+		"migrate":           {"TestD3_OneStepUpAndBackUnderLoad"},
+		"tests/e2e/control": {"TestF5_ErasureOfCopiesMatchesModel"},
+		"tests/e2e/outbox":  {"TestC3_CompletionKeepsNoTableScan", "TestC6_OutageUnderLoad"},
+		"tests/storetest": {
+			"TestC3_C7_ClaimsWithoutABacklog", "TestC3_DueMessageIsClaimedBesideScheduledKeys",
+			"TestD8_InboxStatementsInEveryMode", "TestD8_OutboxStatementsInEveryMode", "TestD8_PayloadsAreUnchangedInEveryMode",
+		},
 	}
 	// slowToBuild lists further packages that make test omits, because a first run would download and compile ent or a Kafka client for them.
 	slowToBuild = []string{"examples/kafka", "tests/docs", "uow/entuow"}
@@ -70,7 +83,10 @@ var (
 const otherDrivers = "/^pgx"
 
 var (
-	core = plan{name: "make test", flags: []string{"-short", "-skip=" + otherDrivers}, exclude: slices.Concat(extendedOnly, slowToBuild, releaseOnly)}
+	core = plan{
+		name: "make test", flags: []string{"-short", "-skip=" + matchAny(extendedTests) + "|" + otherDrivers},
+		exclude: slices.Concat(extendedOnly, slowToBuild, releaseOnly),
+	}
 	// coreInCI replaces make test in .ci/run. It has the tests that make test-extended omits.
 	coreInCI = plan{name: core.name, flags: []string{"-short"}, only: coreOnly, tests: repositoryTests}
 	extended = plan{
