@@ -28,10 +28,11 @@ type Retry struct {
 	// Defaults to 2 seconds, 10 seconds, 1 minute, 5 minutes, 30 minutes and 2 hours. The default
 	// applies only if MaxAttempts is unset. It omits delays longer than half of
 	// Retention.Processed, or half of Retention.Dead if Retention.Processed is negative.
-	// If you configure a longer delay, the router does not start.
+	// A configured delay must be shorter than that half, or the router does not start.
 	Pauses []time.Duration
 	// Aside selects whether later messages overtake a failed message during its backoff. With [On], they
-	// do. With [Off], the whole partition or topic waits, even with an OrderingKey.
+	// do. With [Off], a subscriber that delivers one message at a time waits, even with an OrderingKey.
+	// Messages that the subscriber delivers concurrently still run.
 	//
 	// Defaults to [Auto], which follows the subscriber's ordering. See
 	// docs/failed-messages.md#stored-messages.

@@ -1,6 +1,6 @@
 // Checkout is a saga that reserves stock, charges a card over HTTP, and compensates if the payment
 // is declined, missing or unanswered. It runs on SQLite with a fake payment provider, and needs no
-// server. README.md has the state diagram.
+// server. docs/sagas.md has the state diagram.
 package main
 
 import (
