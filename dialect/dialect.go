@@ -27,52 +27,7 @@ type Dialect struct {
 	// SQL holds the statement files. Each statement follows a line "-- name: NAME" and uses the
 	// default table names; see [Names].
 	//
-	// These files are required:
-	//
-	//   - inbox.sql: the inbox row of a single message
-	//   - batch.sql: the inbox rows of several messages in one transaction
-	//   - leased.sql: the inbox row of a message that is handled outside a transaction
-	//   - stored.sql: the queue of accepted messages
-	//   - fence.sql: marking a claimed accepted message as processed or dead
-	//   - dead.sql: failure counts and dead messages
-	//   - outbox.sql: the outbox
-	//
-	// These files are optional:
-	//
-	//   - retry.sql: the retry queue
-	//   - lifecycle.sql: state changes that keep the row of a failed message; requires retry.sql
-	//   - consumer.sql: renamed consumers, and the mark of a consumer that splits messages
-	//   - find.sql: looking up the state of a message, also to keep the later parts of a split message
-	//   - state.sql: recognizing blocked messages, and listing inbox messages in any state
-	//   - failures.sql: grouping similar failures
-	//   - edit.sql: editing dead messages before a replay or requeue
-	//   - bulk.sql: replaying or giving up a page of inbox messages with a few statements
-	//   - hasten.sql: making scheduled or retrying outbox messages due immediately
-	//   - poll.sql: the poll that inbox subscriptions share
-	//   - throttle.sql: the claims of package router/throttle
-	//   - backlog.sql: counting the stored messages of all consumers in one statement
-	//   - console.sql: the queries of package console
-	//   - console_marks.sql: the console's lookup of canceled and erased messages
-	//   - search.sql: searching payloads and metadata in the console and the command line tool
-	//   - throttle_operator.sql: showing throttled consumers, and erasing a tenant's rates
-	//   - pause.sql: pausing consumers and outbox topics
-	//   - inbox_cancel.sql, outbox_cancel.sql: canceling, rescheduling and republishing messages
-	//   - inbox_erase.sql, outbox_erase.sql: erasing message data
-	//   - inbox_forget.sql: deleting the inbox rows of one consumer; requires purge.sql
-	//   - recurring.sql: the progress of recurring messages
-	//   - recurring_definitions.sql: detecting changes to recurring messages
-	//   - activity.sql: message counts per minute
-	//   - heartbeat.sql: the heartbeats of routers
-	//   - expiries.sql: the backoff and the limit for stored messages whose lease has expired
-	//   - outbox_unclassified.sql: the separate count of unclassified publish errors
-	//   - outbox_errors.sql: publish errors that do not count as rejections
-	//   - reports.sql: the forwarders and timeouts that accompany heartbeats
-	//   - summary.sql: checks of the summary's alerts about the outbox
-	//   - attempts.sql: the errors of a message's last attempts
-	//   - purge.sql: purging from a cursor, and measuring the purge's lag
-	//   - planner.sql: planner settings, and the check for the indexes of migration 5
-	//   - database.sql: warnings about server settings, and indexes that are built after migration
-	//   - parts.sql: SQL fragments that several statements share; see [Dialect.Queries]
+	// For the required and optional files, see ARCHITECTURE.md#effects-of-missing-sql.
 	SQL fs.FS
 	// Migrations holds the numbered migrations in goose's format.
 	Migrations fs.FS

@@ -139,14 +139,21 @@ func TestD4_NamesAreUniqueInAStore(t *testing.T) {
 	}
 }
 
-// Authors of custom dialects rely on the comment of Dialect.SQL to list the files.
+// The comment of Dialect.SQL sends authors of custom dialects to this section for the list of files.
 func TestD4_EveryFileIsExplained(t *testing.T) {
-	text, err := os.ReadFile("dialect.go")
+	text, err := os.ReadFile("../ARCHITECTURE.md")
 	require.NoError(t, err)
-	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
-	require.NoError(t, err)
-	for _, file := range files {
-		require.Contains(t, string(text), file)
+	_, section, found := strings.Cut(string(text), "\n### Effects of missing SQL\n")
+	require.True(t, found, "ARCHITECTURE.md lacks the section")
+	section, _, _ = strings.Cut(section, "\n## ")
+	section, _, _ = strings.Cut(section, "\n### ")
+	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
+		files, err := fs.Glob(d.SQL, "*.sql")
+		require.NoError(t, err)
+		require.NotEmpty(t, files)
+		for _, file := range files {
+			require.Contains(t, section, "`"+file+"`", d.Name)
+		}
 	}
 }
 
