@@ -112,18 +112,8 @@ func (c *WebhookConfig) prepare() error {
 // later. It commits each event in a separate transaction before it responds. Duplicates are
 // detected, so senders can safely retry.
 //
-// The response status is:
-//   - 200 if the event was accepted, now or earlier;
-//   - 400 if the ID is missing or invalid, the body cannot be read, or the envelope is invalid
-//     (if [WebhookConfig.ID] finds no ID in invalid JSON, the response names the syntax error);
-//   - 401 if [WebhookConfig.Verify] returns an error;
-//   - 405 if the method is not POST;
-//   - 409 if [WebhookConfig.RefuseChanged] is set and the ID was accepted with a different body
-//     (the event is still accepted for consumers that did not have the ID);
-//   - 413 if the body exceeds [WebhookConfig.MaxBody];
-//   - 415 if a content encoding is neither gzip nor deflate, or there are more than three;
-//   - 500 if other code, such as a middleware that parses forms, has consumed the body;
-//   - 503, with a Retry-After header, if the event could not be committed.
+// The response is 200 if the event was accepted, now or earlier, and 503 if it could not be
+// committed. For the other statuses, see docs/durable-inbox.md#webhooks.
 func Webhook(store Acceptor, cfg WebhookConfig) (http.Handler, error) {
 	if err := errors.Join(cfg.prepare(), checkStore(store, "webhook")); err != nil {
 		return nil, err

@@ -59,8 +59,8 @@ type ForwarderConfig struct {
 	// that you set also applies to those errors, so a partial outage can exhaust it. See
 	// docs/outbox.md#rejection-limit.
 	MaxRejections int
-	// MinRetry and MaxRetry are the first and the longest delay after a rejection or a busy
-	// destination. They default to 5 seconds and 5 minutes. See docs/outbox.md#backoff.
+	// MinRetry and MaxRetry are the first and the longest delay after a rejection. They default to
+	// 5 seconds and 5 minutes. For other failures, see docs/outbox.md#backoff.
 	MinRetry, MaxRetry time.Duration
 	// MaxPause is the maximum backoff during an outage. Defaults to 30 seconds. See
 	// docs/outbox.md#backoff.

@@ -33,8 +33,8 @@ type SubscriberConfig struct {
 	// remain after the timeout. Defaults to 5 seconds.
 	CloseTimeout time.Duration
 	// DeliveryLimit tells the subscriber the delivery limit that a RabbitMQ policy sets for a quorum
-	// queue. At half of the limit, the router moves a message into the inbox, so that the broker
-	// cannot drop it. A negative value disables this move.
+	// queue. It does not change the queue. At half of the limit, a router with an inbox moves a
+	// message into the inbox, before the broker drops it. A negative value disables this move.
 	//
 	// Defaults to x-delivery-limit in Queue.Arguments, or else to 20. See
 	// docs/rabbitmq.md#delivery-limit.
