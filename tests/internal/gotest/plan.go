@@ -61,7 +61,7 @@ var (
 	// modification time. A file outside the module would never invalidate it.
 	repositoryTests = map[string][]string{
 		"router":             {"TestDocumentedRouterDefaults"},
-		"router/routertest":  {"TestPackageRegistersNoDriver"},
+		"router/routertest":  {"TestCloudEventsGuideQuotesTheRecipe", "TestPackageRegistersNoDriver"},
 		"tests/e2e/patterns": {"TestGuideCoversEveryDifference"},
 	}
 
