@@ -71,7 +71,7 @@ $(LINT):
 fmt: $(LINT) ## Format every file
 	$(LINT) fmt ./...
 
-# Without -update, as in make test, these tests fail if a page is out of date.
+# Without -update, as in .ci/run, these tests fail if a page is out of date.
 .PHONY: docs
 docs: ## Generate docs/reference from the code
 	$(WITHOUT) go test -vet=off -run '^TestReference' ./tests/docs ./internal/base/telemetry ./cmd/watermill-inbox -update
@@ -105,7 +105,7 @@ faults: ## Inject random faults into producers, consumers and servers: SEED=n MI
 bench: ## Benchmark the library against Watermill, River and hand-written code; takes about 40 minutes
 	go run ./tests/bench $(BENCH)
 
-# The check runs in the workspace, so that it shares its builds with go vet, the linter and make test.
+# The check runs in the workspace, so that it shares its builds with go vet, the linter and the tests of .ci/run.
 .PHONY: api
 api: ## Check that programs and modules written for an earlier release still compile; part of verify
 	@for released in tests/compat/testdata/api-*.zip; do \

@@ -12,7 +12,7 @@ import (
 
 // PostgreSQL rejects updates and deletes on a published table that has no replica identity, and
 // inbox_schema has no primary key to serve as one. This test applies and reverts all migrations, so
-// it fails for a new migration that omits the step in ARCHITECTURE.md.
+// it fails if a new migration updates inbox_schema without first setting REPLICA IDENTITY FULL.
 func TestD3_MigrationsInAPublishedDatabase(t *testing.T) {
 	const raise = `UPDATE inbox_schema SET version = 99;`
 	db := open(t, "pgx", servicetest.PostgresDSN(t), 1)

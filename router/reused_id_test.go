@@ -152,7 +152,8 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
 }
 
-// A duplicate can finish before the delivery that has committed.
+// A duplicate can finish while the original delivery has committed but is still in a middleware.
+// Strict must not store that duplicate as a reused ID.
 func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, release := newBench(t, strict(), withInbox), make(chan struct{})

@@ -101,8 +101,8 @@ func (m *machine) checkNoData(records []*record) error {
 	return nil
 }
 
-// checkErased requires that a redelivery does not bring erased data back. A middleware that rejects the redelivery runs before the
-// inbox can recognize it.
+// checkErased requires that a redelivery does not bring erased data back. It checks nothing if a middleware
+// rejects messages, because that happens before the inbox can recognize the redelivery.
 func (m *machine) checkErased() error {
 	return m.checkNoData(slices.DeleteFunc(slices.Clone(m.model.records), func(r *record) bool {
 		extraRow := r.copied && !m.cfg.Tenants // without a probe, a paused redelivery is stored until its run

@@ -90,7 +90,7 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 	var handled, interrupted atomic.Int64
 	launch := func() (stop func()) {
 		cfg := queueConfigOf(url)
-		cfg.Consume.NoRequeueOnNack = true // a nack instead of a requeue would lose the message
+		cfg.Consume.NoRequeueOnNack = true // so that the test detects a nack at shutdown as a lost message
 		subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 8})
 		return startRouter(t, db, nil, func(r *router.Router) {
 			r.AddConsumerHandler("billing", queue, subscriber, func(msg *message.Message) error {

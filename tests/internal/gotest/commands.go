@@ -31,7 +31,7 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 				cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
 			}
 			cmd.Args = append(cmd.Args, flags...)
-			if b.noRace { // without the flags in the Makefile's RACE, the build shares its cache with make test
+			if b.noRace { // without the flags in RACE (.ci/settings.mk), the build shares its cache with go vet and the linter
 				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool {
 					return arg == "-race" || arg == "-trimpath" || strings.HasPrefix(arg, "-gcflags=")
 				})

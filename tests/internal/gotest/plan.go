@@ -16,7 +16,7 @@ type plan struct {
 	only    []string            // the tier's packages; default: all
 	exclude []string            // packages that run only in other tiers
 	tests   map[string][]string // further packages, of which only the listed tests run
-	noRace  []string            // packages built as in make test: without the race detector, and with the workspace's versions
+	noRace  []string            // packages built without the race detector, and with the workspace's versions
 	oldest  bool                // the library is tested with the versions in its go.mod instead of the workspace's
 }
 
