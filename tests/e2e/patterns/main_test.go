@@ -108,6 +108,7 @@ func TestGuideCoversEveryDifference(t *testing.T) {
 	guide := string(must(os.ReadFile("../../../docs/migrating.md")))
 	_, table, _ := strings.Cut(guide, "## What changes")
 	table, _, _ = strings.Cut(table, "\n## ")
+	guide += string(must(os.ReadFile("../../../docs/migration-recipes.md")))
 	for _, p := range patterns() {
 		if _, event, _ := strings.Cut(p.event, ":"); p.verdict == reported {
 			require.Contains(t, table, "`"+event+"`", "%s: What changes has no row for %s", p.name, event)
