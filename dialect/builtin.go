@@ -34,26 +34,8 @@ var SQLite = Dialect{
 // github.com/go-sql-driver/mysql. Open the pool with package mysqluow, which configures the
 // connections as the library's guarantees require.
 //
-// With another pool, the router fails at startup unless the isolation level is Read Committed. It
-// warns about the missing deadlock guard, disabled interpolateParams, and a lock timeout above 10
-// seconds. It shares no transactions, and can stay connected to the former primary after a
-// failover. With any pool, a binlog_format of STATEMENT fails every write and the CLI's check, and
-// startup warns about it. sql_safe_updates is supported.
-//
-// A transaction that the application owns may run at Repeatable Read. The library then reads its
-// snapshot, so Cancel and Reschedule do not find a newer message. If Accept stores a message whose ID
-// became dead after the snapshot, the dead row remains. It is listed only if an operator gives up
-// on the new message.
-//
-// In these cases, other messages can wait until that transaction ends. Read Committed avoids them:
-//   - A call fails after it has inserted a row.
-//   - On MySQL, a single message for the outbox or for TryBegin has a new ID and a known idempotency key.
-//   - The outbox's Cancel or Reschedule is too late for a message that was claimed after the snapshot.
-//     The forwarder then cannot finish that batch.
-//   - Erase erases an inbox message in that transaction. Recording another message's failure can then wait.
-//   - Resume finds 1,000 or more failing messages. If it finds no pause, Pause can wait.
-//
-// At Serializable, every read locks gaps, so unrelated transactions can deadlock.
+// For the limits of other pools, and of transactions at Repeatable Read or Serializable, see
+// docs/limits.md#mysql-and-mariadb.
 var MySQL = Dialect{
 	Name:       "mysql",
 	SQL:        sub("mysql"),
