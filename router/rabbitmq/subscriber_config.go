@@ -25,8 +25,8 @@ type SubscriberConfig struct {
 	// InFlight is the maximum number of messages that one subscription delivers concurrently, from 1
 	// to 65,535. The database pool needs up to one connection per message in flight.
 	//
-	// Defaults to Consume.Qos.PrefetchCount if that is above 1, or else to 16, which package router
-	// adapts to the batch size. See docs/rabbitmq.md#concurrency-prefetch-and-ordering.
+	// Defaults to 16, which package router adapts to the batch size. A Consume.Qos.PrefetchCount
+	// above 1 replaces that default. See docs/rabbitmq.md#concurrency-prefetch-and-ordering.
 	InFlight int
 	// CloseTimeout is how long an ending subscription waits for delivered messages to be acked or
 	// nacked. Their contexts are canceled before the wait. The broker redelivers any messages that

@@ -163,7 +163,7 @@ var middlewarePatterns = []pattern{
 			}
 		})
 	}},
-	{name: "output middleware around the function", plain: "out:a! out:b! out:c!", guide: "withHeaders(handle)", program: func(a *app) { a.transform(eachOutput(setHeader)(echo)) }},
+	{name: "output middleware around the function", plain: "out:a! out:b! out:c!", guide: "withHeaders(bill)", program: func(a *app) { a.transform(eachOutput(setHeader)(echo)) }},
 	{name: "subscriber decorator", plain: "xa xb xc", program: func(a *app) {
 		a.embedded.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) { msg.Payload = append([]byte("x"), msg.Payload...) }))
 		a.consume(func(msg *message.Message) error {
