@@ -119,7 +119,10 @@ func postgresSuites(version string) entry {
 }
 
 func mysqlSuites(version string) entry {
-	return entry{name: "mysql-" + version, servers: []release{mysql(version)}, dirs: []string{"tests/e2e/mysql", "tests/e2e/search"}}
+	return entry{
+		name: "mysql-" + version, servers: []release{mysql(version)}, dirs: []string{"tests/e2e/mysql", "tests/e2e/search"},
+		skip: `/^postgres$`, // the entry starts no Postgres
+	}
 }
 
 func kafkaEntry(version, suffix string, e entry) entry {
