@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
@@ -315,6 +316,9 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 	if storeFailed(err) || failed && op.Op == "begin" {
 		return true, false // the handler has not run
 	}
+	if failed && op.Op == "rollback" && wasCanceled(err) && !wasCanceled(op.Err) && u.responds(ctx) {
+		return false, true // drivers close the connection of a canceled statement
+	}
 	lost := failed && dialect.Connection(op.Err) || u.work.Dialect().Classify(err) == dialect.Infrastructure
 	ping, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
@@ -322,6 +326,21 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 	// A ping can time out waiting for a connection from a busy pool, which is not an outage.
 	reachable = pinged == nil || errors.Is(pinged, context.DeadlineExceeded)
 	return lost || !reachable, reachable
+}
+
+// wasCanceled reports whether err is the result of a timeout or a cancellation.
+func wasCanceled(err error) bool {
+	const queryCanceled = "57014"
+	var server interface{ SQLState() string }
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.As(err, &server) && server.SQLState() == queryCanceled
+}
+
+// responds reports whether the database is reachable, even if the pool is full.
+func (u *unitOfWork) responds(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(health.BypassPool(ctx), pingTimeout)
+	defer cancel()
+	err := u.work.Ping(ctx)
+	return err == nil || health.AtConnectionLimit(err)
 }
 
 func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {

@@ -3,9 +3,12 @@ package delivery
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
 // DeadHook is the application's middleware.DeadHook. The inbox store's Bury method runs it.
@@ -51,13 +54,19 @@ type UncommittedError struct{ Err error }
 func (e UncommittedError) Error() string { return e.Err.Error() }
 func (e UncommittedError) Unwrap() error { return e.Err }
 
+// isUncommitted reports whether err, the result of a run, only says that an earlier call had left the transaction
+// unable to commit. The handler has tolerated the error of that call, whether it then returns nil or the error of a later call.
+func isUncommitted(err error) bool {
+	return errors.As(err, new(UncommittedError)) || dialect.Aborted(err) || txmark.FailedCommit.MatchString(fmt.Sprint(err))
+}
+
 // A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
 type Doubt string
 
 // The doubts.
 const (
 	DoubtExpired     Doubt = "an expired lease does not show that the handler failed"
-	DoubtUncommitted Doubt = "the handler returned nil but left its transaction unusable"
+	DoubtUncommitted Doubt = "the handler returned nil or made another call after it had left its transaction unusable"
 )
 
 // Explain adds d to the error of a dead message. It comes first, because a long error is truncated.

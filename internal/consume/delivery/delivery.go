@@ -36,7 +36,7 @@ type Delivery struct {
 	Shortened atomic.Bool
 	// FailureLogged is set once a failure of the handler has been logged.
 	FailureLogged atomic.Bool
-	// Uncommitted is set if the latest failed run of the handler has ended in an [UncommittedError]. The application's
+	// Uncommitted is set if the latest failed run of the handler has an error that [isUncommitted]. The application's
 	// middlewares can replace that error.
 	Uncommitted atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.

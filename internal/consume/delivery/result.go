@@ -1,8 +1,6 @@
 package delivery
 
 import (
-	"errors"
-
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
@@ -99,7 +97,7 @@ func (d *Delivery) Leave(err error) {
 			r.Outcome, r.Cause = Failed, err
 			r.PassedOn = true // a deduplicating middleware would drop the retry
 			if !inbox.Transient(err) {
-				d.Uncommitted.Store(errors.As(err, new(UncommittedError)))
+				d.Uncommitted.Store(isUncommitted(err))
 			}
 		} else if r.Outcome != Duplicate {
 			r.Outcome = Handled

@@ -19,6 +19,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -179,5 +181,59 @@ func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
 		})
 		f.await(t, log, deadRows, 2)
 		require.Equal(t, []string{"deferred constraint", "invalid output"}, f.committed(t))
+	})
+}
+
+// The handler tolerates a failed statement, and returns the error of its next call.
+func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
+	onDrivers(t, postgresDrivers, func(t *testing.T, f *fixture) {
+		db, queue := f.open(t), fake.NewQueue(1, 8)
+		queue.Send("statement", "publish", "nested", "permanent", "own error")
+		log := f.serve(t, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{OnDead: db.refund}), func(msg *message.Message) error {
+				ctx := msg.Context()
+				err := db.exec(ctx, `INSERT INTO charges VALUES (NULL)`)
+				switch msg.UUID {
+				case "statement":
+					err = db.exec(ctx, insert("later"))
+				case "publish":
+					err = outboxstore.New(f.work).Publisher().Publish("charged", message.NewMessageWithContext(ctx, "event", nil))
+				case "nested":
+					err = f.work.Do(ctx, func(context.Context) error { return nil })
+				case "permanent":
+					err = middleware.Permanent(db.exec(ctx, insert("later")))
+				}
+				return fmt.Errorf("charge: %w", err)
+			}).AddMiddleware(quoteErrors)
+		})
+		f.await(t, log, deadRows, 5)
+		require.Equal(t, []string{"own error"}, f.committed(t), log)
+		require.Equal(t, 4, f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
+	})
+}
+
+// The driver closes the connection of a canceled statement, so the rollback fails as in an outage.
+func TestB6_B14_StatementTimeoutIsOneFailure(t *testing.T) {
+	onDrivers(t, postgresDrivers, func(t *testing.T, f *fixture) {
+		db, queue := f.open(t), fake.NewQueue(1, 8)
+		var runs atomic.Int32
+		slow := func(ctx context.Context) error {
+			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+			defer cancel()
+			return db.exec(ctx, "SELECT pg_sleep(5)")
+		}
+		queue.Send("nested", "plain")
+		log := f.serve(t, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{OnDead: db.refund}), func(msg *message.Message) error {
+				if runs.Add(1); msg.UUID == "nested" {
+					return f.work.Do(msg.Context(), slow)
+				}
+				return slow(msg.Context())
+			})
+		})
+		f.await(t, log, deadRows, 2)
+		require.EqualValues(t, 2*3, runs.Load(), log)
+		require.NotContains(t, log.String(), "database_unavailable")
+		require.ElementsMatch(t, []string{"nested", "plain"}, f.committed(t), log)
 	})
 }
