@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -254,8 +255,10 @@ type hold struct {
 	outage atomic.Bool   // the lease was lost because the database was unavailable
 }
 
-// releaseTimeout limits the time spent releasing the lease after a handler has failed.
-const releaseTimeout = 5 * time.Second
+const (
+	releaseTimeout = 5 * time.Second        // limits one try to release a lease
+	releaseRetry   = 100 * time.Millisecond // the delay before the next try
+)
 
 // take acquires the lease in a separate transaction, unless the inbox subscriber already holds one.
 // It retries while the database is unavailable. If an earlier try committed but its response was
@@ -357,18 +360,35 @@ func (h *hold) finish(ctx context.Context) error {
 	return h.store.Complete(ctx, h.key)
 }
 
-// release releases the lease. If that fails, the lease simply expires.
+// release releases the lease. It waits for a busy database until the lease expires, because the next run would take
+// the lease for that of another delivery, and the failure would not count.
 func (h *hold) release(ctx context.Context) {
 	if h.key.Claim != nil { // this writes nothing, but tells the inbox that the handler failed
 		_ = h.store.ReleaseLease(ctx, h.key, h.lease)
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), releaseTimeout)
-	defer cancel()
-	err := h.work.Do(ctx, func(ctx context.Context) error {
-		return h.store.ReleaseLease(ctx, h.key, h.lease)
-	}, uow.Retry(h.unitOfWork.cfg.Retries))
+	expiry := time.Now().Add(h.d)
+	err := h.tryRelease(ctx)
+	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) && timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
+		err = h.tryRelease(ctx)
+	}
 	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
 		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
 	}
+}
+
+func (h *hold) tryRelease(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(connpool.ForLease(context.WithoutCancel(uow.Detach(ctx)), h.d), releaseTimeout)
+	defer cancel()
+	return h.work.Do(ctx, func(ctx context.Context) error {
+		return h.store.ReleaseLease(ctx, h.key, h.lease)
+	}, uow.Retry(h.unitOfWork.cfg.Retries))
+}
+
+// mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait.
+func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
+	if d := delivery.In(ctx); d == nil && ctx.Err() != nil || d.Interrupted() && !d.MissedAckDeadline() {
+		return false
+	}
+	return h.isBusy(context.WithoutCancel(ctx), err)
 }
