@@ -37,9 +37,12 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	o.mergeKeys(&p, opts.Details)
 	known, r := o.records.retryingOrDead(id), newRecord(p, opts)
 	verdict, taken := r.compare(known)
+	leased := r.requireKept(known)
 	switch head, row := o.head(p), o.dedup.rows[id]; {
-	case known != nil && (how.KeepStored || r.repeats(known, how)):
+	case known != nil && how.KeepStored:
 		return true, false, nil
+	case r.repeats(known, how):
+		return leased == nil, false, leased
 	case head != "" && how.Check && !r.isUnchanged(known):
 		return false, false, delivery.ErrBlocked
 	case head == "" && !how.Force, row != nil && row.processed():
@@ -52,6 +55,8 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		return false, false, taken
 	case head == p.Key.MessageID && !how.KeepFirst && !how.Force && yieldsToRedelivery(known):
 		return false, true, nil
+	case leased != nil:
+		return false, false, leased
 	case verdict != ident.Keep:
 		r.inheritKey(known)
 		o.retries.enqueue(r)

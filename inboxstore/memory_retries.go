@@ -26,6 +26,9 @@ type memoryRetries struct {
 	changes *memoryChanges
 	dedup   *memoryDedup
 	queue   *memoryQueue
+
+	// counting is held from a count until its retry is stored, like the lock on a failure record.
+	counting sync.Mutex
 }
 
 // Postpone behaves like [Store.Postpone].
@@ -43,6 +46,8 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, backoff func(a
 func (rs *memoryRetries) postpone(
 	ctx context.Context, held *claim, p inbox.Postponed, backoff func(attempts int) time.Duration,
 ) (attempts int, wait time.Duration, err error) {
+	rs.counting.Lock()
+	defer rs.counting.Unlock()
 	opts := optionsOf(ctx)
 	if err := rs.requireOwnRow(held, newRecord(p, opts)); err != nil { // Fail is not rolled back
 		return 0, 0, err

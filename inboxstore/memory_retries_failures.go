@@ -8,6 +8,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
 // Fail behaves like [Store.Fail].
@@ -15,12 +16,17 @@ func (m *Memory) Fail(ctx context.Context, f inbox.Failure) (attempts int, err e
 	if err := m.requireInit(); err != nil {
 		return 0, errors.Join(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}.Validate(), err)
 	}
+	m.retries.counting.Lock()
+	defer m.retries.counting.Unlock()
 	return m.retries.fail(ctx, f, optionsOf(ctx))
 }
 
 func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOptions) (attempts int, err error) {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
 	if err := key.Validate(); err != nil {
+		return 0, err
+	}
+	if err := rs.requireCountable(opts); err != nil {
 		return 0, err
 	}
 	rs.mu.Lock()
@@ -49,7 +55,27 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	if mayLeaveBacklog(ctx, f, opts) {
 		rs.records.leaveBacklog(id)
 	}
-	return known.Attempts, nil
+	return opts.number(known.Attempts), nil
+}
+
+// requireCountable combines [sqlRetries.requireCountable] and [sqlRetries.refreshCopy].
+func (rs *memoryRetries) requireCountable(opts callOptions) error {
+	if opts.Copy == nil {
+		return nil
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	r, id := newRecord(*opts.Copy, opts), identities(opts.Copy.Key)[0]
+	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.unhandled() {
+		return delivery.ErrAlreadyStored
+	}
+	known := rs.records.retryingOrDead(id)
+	err := r.requireCountable(known)
+	if !opts.Provisional && errors.Is(err, delivery.ErrAlreadyStored) {
+		r.inheritKey(known)
+		rs.enqueue(r)
+	}
+	return err
 }
 
 // Uncount behaves like [Store.Uncount].
@@ -92,6 +118,9 @@ func (rs *memoryRetries) countPostponed(ctx context.Context, p inbox.Postponed, 
 		return rs.fail(ctx, failureOf(p), opts)
 	}
 	if err := p.Key.Validate(); err != nil {
+		return 0, err
+	}
+	if err := rs.requireCountable(opts); err != nil {
 		return 0, err
 	}
 	if mayLeaveBacklog(ctx, failureOf(p), opts) {

@@ -73,14 +73,20 @@ func (t *memoryRecords) retriesOf(consumer string) (queue []*memoryRetry) {
 	return queue
 }
 
-// retryingOrDead returns the message with the given identity that is in the retry queue or dead, or
+// retryingOrDead returns a copy of the record with the given identity that is in the retry queue or dead, or
 // nil. The caller holds the lock.
 func (t *memoryRecords) retryingOrDead(id identity) *record {
 	if retry := t.retrying[id]; retry != nil {
-		return &retry.record
+		known := retry.record
+		if retry.receipt != "" {
+			known.state = recordLeased
+		}
+		return &known
 	}
 	if dead := t.dead[id]; dead != nil {
-		return &dead.record
+		known := dead.record
+		known.state = recordDead
+		return &known
 	}
 	return nil
 }

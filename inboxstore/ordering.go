@@ -43,6 +43,9 @@ func newSQLOrdering(db *sqlrun.Runner, dedup *sqlDedup, retries *sqlRetries, lis
 //   - hasCopy is true: the message is a redelivery, and its own delayed retry is first in line. Run
 //     the handler, and call [Store.Retire] on success to delete that retry.
 //   - Both are false: run the handler.
+//
+// Behind returns [inbox.ErrInFlight] if a subscriber is delivering the stored message and may still delete it
+// unprocessed. Call Behind again later, or nack the delivery.
 func (s *Store) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
 	if err := s.Validate(); err != nil {
 		return false, false, err
@@ -97,6 +100,7 @@ func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queuein
 	}
 	if how.KeepIdentical {
 		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || r.repeats(known, how) {
+			err = cmp.Or(err, r.requireKept(known))
 			return err == nil, false, err
 		}
 	}
@@ -117,7 +121,7 @@ func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queuein
 	case how.Refuse:
 		return false, false, delivery.ErrBlocked
 	}
-	verdict, err := s.retries.transitions.compare(ctx, r, text)
+	known, verdict, err := s.retries.transitions.compare(ctx, r, text)
 	if err != nil {
 		return false, false, err
 	}
@@ -125,6 +129,9 @@ func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queuein
 		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || yieldsToRedelivery(known) {
 			return false, err == nil, err
 		}
+	}
+	if err := r.requireKept(known); err != nil {
+		return false, false, err
 	}
 	if verdict == ident.Keep {
 		return true, false, s.retries.rows.deleteSuperseded(ctx, r)

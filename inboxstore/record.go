@@ -41,6 +41,9 @@ func optionsOf(ctx context.Context) callOptions {
 	return callOptions{Details: details, direct: !ok}
 }
 
+// number returns the attempt number of a delivery whose message has the given failure count.
+func (o callOptions) number(count int) int { return min(count, cmp.Or(o.Number, count)) }
+
 // record is the in-memory form of a row in inbox_stored. A record that inPlace.lock returns has no
 // payload, topic or ordering key, because changing a message's state does not need them.
 type record struct {
@@ -232,6 +235,25 @@ func (r *record) repeats(known *record, how delivery.Queueing) bool {
 // isUnchanged reports whether r has the content of known, which may be nil.
 func (r *record) isUnchanged(known *record) bool {
 	return known != nil && ident.Unchanged(known.copy(), r.copy(), r.ids)
+}
+
+// requireKept returns [delivery.ErrRowLeased] unless the row of known, which may be nil, will handle or keep r.
+//
+// A delivery deletes its row if a middleware filters the message, or if the message has only waited and goes to a
+// dead-letter topic. r may be that very message, requeued. A message that has failed in its handler becomes dead instead.
+func (r *record) requireKept(known *record) error {
+	if known == nil || known.state != recordLeased || known.attempts > 0 && known.origin.PassedOn && r.isUnchanged(known) {
+		return nil
+	}
+	return delivery.ErrRowLeased
+}
+
+// requireCountable implements [delivery.Details.Copy]. known may be nil.
+func (r *record) requireCountable(known *record) error {
+	if !r.isUnchanged(known) || known.state == recordDead {
+		return nil
+	}
+	return cmp.Or(r.requireKept(known), delivery.ErrAlreadyStored)
 }
 
 // inheritKey gives r the tenant and idempotency key of the row that it replaces, if r has none and

@@ -40,8 +40,8 @@ import (
 //	broker: processed                         p               no row
 //	dead                                      no row          dead
 //
-// A delivery from the inbox can change its row only while it holds the lease. If a delivery of the
-// same message from the broker fails, that lease is revoked.
+// A delivery from the inbox can change its row only while it holds the lease. If a delivery from the
+// broker fails and replaces the message, that lease is revoked. An unchanged copy replaces no lease, count or due time.
 //
 // A retry becomes redundant when another delivery processes the message, or when a concurrent
 // Accept takes its ID. A redundant retry is not listed, does not block its ordering key, and is
@@ -111,6 +111,9 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 		if attempts, err = s.failures.countPostponed(ctx, p, opts, text); err != nil {
 			return err
 		}
+		if err := s.requireCountable(ctx, opts, attempts); err != nil {
+			return err
+		}
 		r.fail(p.Error, attempts)
 		if wait = backoff(attempts); wait <= 0 {
 			if held == nil { // the count may belong to another message
@@ -135,12 +138,62 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 		return s.failures.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)
 	})
 	if err != nil {
-		return 0, 0, wrap("schedule retry", err)
+		return 0, 0, wrap("schedule retry", s.refreshCopy(ctx, opts, err))
 	}
 	if wait > 0 {
 		s.queue.listeners.scheduled(held, r, wait)
 	}
 	return attempts, wait, nil
+}
+
+func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
+	opts := optionsOf(ctx)
+	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
+		if attempts, err = s.failures.increment(ctx, f, opts, text); err != nil {
+			return err
+		}
+		if err := s.requireCountable(ctx, opts, attempts); err != nil {
+			return err
+		}
+		return s.failures.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, opts, text)
+	}, s.failures.options...)
+	if err != nil {
+		return 0, wrap("count failure", s.refreshCopy(ctx, opts, err))
+	}
+	return attempts, nil
+}
+
+// requireCountable implements [delivery.Details.Copy]; its error rolls back the count. It follows the count, which
+// locks the failure record, so it finds the row of a copy that has failed at the same time.
+func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions, attempts int) error {
+	if opts.Copy == nil || opts.Provisional && attempts == 1 { // a healthy message needs no further statement
+		return nil
+	}
+	r := newRecord(*opts.Copy, opts)
+	if opts.Provisional { // the inbox will skip the copy of an accepted message
+		if state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID); err != nil || state == stateAccepted {
+			return cmp.Or(err, delivery.ErrAlreadyStored)
+		}
+	}
+	known, err := s.transitions.readKnown(ctx, r)
+	return cmp.Or(err, r.requireCountable(known))
+}
+
+// refreshCopy returns countErr, the error of a count. After [delivery.ErrAlreadyStored], it first gives the row the
+// metadata and key of the failed copy, because the producer may have corrected them.
+func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr error) error {
+	if opts.Provisional || !errors.Is(countErr, delivery.ErrAlreadyStored) {
+		return countErr
+	}
+	return cmp.Or(write(ctx, s.db, func(ctx context.Context, text textFunc) error {
+		r := newRecord(*opts.Copy, opts)
+		known, err := s.transitions.readKnown(ctx, r)
+		if err != nil || !r.isUnchanged(known) {
+			return err
+		}
+		r.inheritKey(known)
+		return s.rows.replace(ctx, r, r.content(text), r.origin.KeyConfirmed)
+	}), countErr)
 }
 
 // Bury marks a message as dead and resets its failure count, in a separate transaction. It replaces
@@ -260,11 +313,11 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 		return nil
 	}
 	r := &record{queue: rowformat.RetryQueue(consumer), key: inbox.Key{Consumer: consumer, MessageID: id}}
-	seq, dead, err := s.transitions.findRetryingOrDead(ctx, r)
+	seq, state, err := s.transitions.findRetryingOrDead(ctx, r)
 	if err != nil || seq == 0 {
 		return cmp.Or(err, inbox.ErrInFlight)
 	}
-	if dead {
+	if state == recordDead {
 		r.queue = consumer
 	}
 	if n, err := s.db.Exec(ctx, "unpostpone", r.queue, id); err != nil || n == 0 {

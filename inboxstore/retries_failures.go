@@ -57,21 +57,7 @@ func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err er
 	if err := cmp.Or(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}.Validate(), s.Validate()); err != nil {
 		return 0, err
 	}
-	return s.retries.failures.fail(ctx, f)
-}
-
-func (s *sqlFailures) fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
-	opts := optionsOf(ctx)
-	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-		if attempts, err = s.increment(ctx, f, opts, text); err != nil {
-			return err
-		}
-		return s.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, opts, text)
-	}, s.options...)
-	if err != nil {
-		return 0, wrap("count failure", err)
-	}
-	return attempts, nil
+	return s.retries.fail(ctx, f)
 }
 
 // increment implements Fail in the transaction of ctx.
@@ -101,7 +87,7 @@ func (s *sqlFailures) increment(ctx context.Context, f inbox.Failure, opts callO
 	if attempts, err = record(increment); err == nil && mayLeaveBacklog(ctx, f, opts) {
 		err = s.leaveBacklog(ctx, f.Consumer, f.MessageID)
 	}
-	return attempts, err
+	return opts.number(attempts), err
 }
 
 // isExcused reports whether the current failure came too soon after the message's first failure to

@@ -28,12 +28,12 @@ type byCopy struct {
 	takeRow, describeDead string
 }
 
-func (*byCopy) findRetryingOrDead(context.Context, *record) (seq int64, dead bool, err error) {
-	return 0, false, nil
+func (*byCopy) findRetryingOrDead(context.Context, *record) (seq int64, state string, err error) {
+	return 0, "", nil
 }
 
-func (*byCopy) compare(context.Context, *record, textFunc) (ident.Verdict, error) {
-	return ident.Replace, nil
+func (*byCopy) compare(context.Context, *record, textFunc) (*record, ident.Verdict, error) {
+	return nil, ident.Replace, nil
 }
 
 func (*byCopy) isNew(context.Context, *record) (bool, error) { return false, nil }

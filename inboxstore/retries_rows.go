@@ -38,6 +38,12 @@ func (s *storedRows) deleteRetry(ctx context.Context, key inbox.Key) (err error)
 	return err
 }
 
+// replace gives the row of r in the retry queue a new content; see the statement replace_message.
+func (s *storedRows) replace(ctx context.Context, r *record, content []any, confirmed bool) error {
+	_, err := s.db.Exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
+	return err
+}
+
 // insertDead stores a message as dead in a new row, and deletes its row in the retry queue, if any.
 // It is used for dialects without lifecycle.sql and, on any dialect, when the application calls
 // Bury itself rather than through the middlewares.

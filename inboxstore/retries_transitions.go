@@ -18,8 +18,8 @@ import (
 // transitions are the steps that depend on lifecycle.sql and retry.sql. newSQLRetries chooses the
 // implementation: [inPlace], or [byCopy] if the dialect lacks those files.
 type transitions interface {
-	findRetryingOrDead(context.Context, *record) (seq int64, dead bool, err error)
-	compare(context.Context, *record, textFunc) (ident.Verdict, error)
+	findRetryingOrDead(context.Context, *record) (seq int64, state string, err error)
+	compare(context.Context, *record, textFunc) (*record, ident.Verdict, error)
 	isNew(context.Context, *record) (bool, error)
 	readKnown(context.Context, *record) (*record, error)
 	neverFailed(context.Context, *claim) (bool, error)
@@ -38,7 +38,7 @@ type transitions interface {
 
 // insertRetry puts a broker's message in the retry queue, or reschedules it if it is already there.
 func insertRetry(ctx context.Context, t transitions, r *record, wait time.Duration, text textFunc) error {
-	if _, err := t.compare(ctx, r, text); err != nil {
+	if _, _, err := t.compare(ctx, r, text); err != nil {
 		return err
 	}
 	return t.enqueue(ctx, r, text, "postpone", text(r.lastError.String), r.attempts,
@@ -61,19 +61,15 @@ type inPlace struct {
 //   - A dead copy is deleted.
 func (s *inPlace) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	content := r.content(text)
-	replace := func(confirmed bool) error {
-		_, err := s.db.Exec(ctx, "replace_message", append(content, r.key.Tenant, nullable(r.key.IdempotencyKey), confirmed)...)
-		return err
-	}
 	_, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 	if err == nil && state != "" { // lock the row so that it cannot be marked dead with its old payload
-		err = replace(r.origin.KeyConfirmed)
+		err = s.rows.replace(ctx, r, content, r.origin.KeyConfirmed)
 	}
 	if err == nil {
 		_, err = s.db.Exec(ctx, statement, slices.Concat(content, args)...)
 	}
 	if err == nil && state == "" { // a replay may have added the row since the lookup
-		err = replace(false)
+		err = s.rows.replace(ctx, r, content, false)
 	}
 	if err != nil {
 		return err
@@ -293,10 +289,10 @@ func (s *inPlace) neverFailed(ctx context.Context, held *claim) (never bool, err
 
 // compare is like [record.compare], and also calls [record.inheritKey]. If no row has the ID of r,
 // it inserts one and then compares the row that exists, because a concurrent transaction may have
-// inserted the ID first.
-func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (ident.Verdict, error) {
+// inserted the ID first. It also returns the compared row, or nil.
+func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (*record, ident.Verdict, error) {
 	if r.direct {
-		return ident.Replace, nil
+		return nil, ident.Replace, nil
 	}
 	known, err := s.readKnown(ctx, r)
 	// An identified message that has failed needs no lock, because it replaces a concurrent copy.
@@ -306,13 +302,13 @@ func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (ident.
 		}
 	}
 	if err != nil || known == nil {
-		return ident.Replace, err
+		return nil, ident.Replace, err
 	}
 	verdict, err := r.compare(known)
 	if err == nil {
 		r.inheritKey(known)
 	}
-	return verdict, err
+	return known, verdict, err
 }
 
 // isNew reports whether the store lacks a retrying or dead row with the content of r.
@@ -324,37 +320,37 @@ func (s *inPlace) isNew(ctx context.Context, r *record) (bool, error) {
 // readKnown returns the retrying or dead message with the ID of r, or nil.
 func (s *inPlace) readKnown(ctx context.Context, r *record) (*record, error) {
 	for range 2 { // a retrying row can become dead between the two statements
-		seq, dead, err := s.findRetryingOrDead(ctx, r)
+		seq, state, err := s.findRetryingOrDead(ctx, r)
 		if err != nil || seq == 0 {
 			return nil, err
 		}
-		if known, err := s.readContent(ctx, r, seq, dead); err != nil || known != nil {
+		if known, err := s.readContent(ctx, r, seq, state); err != nil || known != nil {
 			return known, err
 		}
 	}
 	return nil, nil // the row is no longer listed
 }
 
-// findRetryingOrDead returns the sequence number of the retrying or dead row that has the message
+// findRetryingOrDead returns the sequence number and state of the retrying or dead row that has the message
 // ID of r, or 0 if there is none.
-func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64, dead bool, err error) {
-	seq, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
+func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64, state string, err error) {
+	seq, state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID)
 	if err != nil || state != "" {
-		return seq, false, err
+		return seq, state, err
 	}
 	if seq, state, err = s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID); state != recordDead {
-		return 0, false, err
+		return 0, "", err
 	}
-	return seq, true, nil
+	return seq, state, nil
 }
 
 // readContent returns the message in row seq, which is the retrying or dead row with the ID of r.
 // It returns nil if that row is no longer listed.
-func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, dead bool) (known *record, err error) {
-	row := &record{queue: r.key.Consumer, state: recordDead, key: r.key}
+func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state string) (known *record, err error) {
+	row := &record{queue: r.key.Consumer, state: state, key: r.key}
 	statement, args := "list_dead", []any{"", "", "", int64(0), seq - 1, 1, true} // one row, with its payload
-	if !dead {
-		row.queue, row.state = r.queue, recordPending
+	if state != recordDead {
+		row.queue = r.queue
 		statement, args = "list_postponed", append([]any{rowformat.RetrySuffix}, args...)
 	}
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -45,15 +46,21 @@ func write(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, 
 // writeShared is like write, for a transaction in which the application's code runs too. fn must call
 // restore before that code, to restore the planner settings.
 func writeShared(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc, restore func() error) error, opts ...uow.Option) error {
-	return storage.RetryEscaped(func(text textFunc) error {
+	began := false
+	err := storage.RetryEscaped(func(text textFunc) error {
 		return db.OwnPlain(ctx, func(ctx context.Context) error {
 			restore, err := db.UseIndexes(ctx)
 			if err != nil {
 				return err
 			}
+			began = true
 			return fn(ctx, text, restore)
 		}, opts...)
 	})
+	if err != nil && !began {
+		return delivery.NotBegunError{Err: err}
+	}
+	return err
 }
 
 // writeNested is like write, but runs fn in a savepoint of the transaction of ctx.

@@ -158,6 +158,7 @@ type attemptsStage struct {
 	nacks      failureCounts // the uncounted failures that handlers have caused
 	lostLeases failureCounts
 	unfinished timedDeliveries
+	turns      turns
 	overdue    overdueMessages
 	summaries  delivery.Summaries
 }

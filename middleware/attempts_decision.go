@@ -22,6 +22,8 @@ type failure struct {
 	attempts int
 	// counted is set if the store has already counted this delivery, for example with CountBeforeStart.
 	counted bool
+	// number is the count that CountBeforeStart has given this delivery, or 0.
+	number int
 	// nacks is the number of uncounted failures that the handler has caused, including this failure.
 	nacks int
 	// lostLeases is the number of leases that the message has lost in this process, including this failure.
@@ -30,10 +32,11 @@ type failure struct {
 	badID     bool // the message ID is missing or cannot be stored
 	badKey    bool // the ID or another field of the key is invalid, so the store rejects every write
 	duplicate bool // the message is processed, accepted or canceled
+	stored    bool // the retry queue holds the message unchanged; see isExcusable
 	nackSent  bool // the handler's nack has reached the subscriber
 	// mayBeProcessed is set if the message must be kept although its effects may have committed.
 	mayBeProcessed bool
-	// uncommitted is set if the handler returned nil, but left its transaction aborted or unusable.
+	// uncommitted is set if the run failed only because the handler had left its transaction aborted or unusable.
 	uncommitted bool
 
 	inPlace     bool // a held delivery cannot move to the retry queue
@@ -94,6 +97,7 @@ const (
 	retryLater                // store the message in the retry queue, and ack the delivery
 	markDead                  // store the message as dead, and ack the delivery
 	ackDuplicate
+	ackCopy // ack the delivery; the stored message keeps its count and due time
 )
 
 type counting int
@@ -135,6 +139,10 @@ func (j jitter) apply(wait time.Duration) time.Duration {
 // decide returns the disposition of a failure. TestB6_Decide is its specification.
 func decide(p policy, f failure) disposition {
 	switch {
+	case f.stored && f.isExcusable() && f.number > 0:
+		return disposition{action: ackCopy, count: takeBack}
+	case f.stored && f.isExcusable():
+		return disposition{action: ackCopy}
 	case f.kind == crashed:
 		return f.dead(logDeadAfterCrashes, noCount, runHook)
 	case f.kind == expired: // another message may have caused the crashes
@@ -250,6 +258,11 @@ func backOff(d disposition) disposition {
 		d.action = holdUnacked
 	}
 	return d
+}
+
+// isExcusable reports whether the failure leaves the schedule alone if the delivery is a copy of a stored retry.
+func (f failure) isExcusable() bool {
+	return f.source == fromBroker && (f.kind == leaseLost || f.kind == failedRun && !IsPermanent(f.cause))
 }
 
 // mayQueue reports whether the message may wait in the retry queue. usually is the answer without an incident.

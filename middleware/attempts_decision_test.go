@@ -115,6 +115,16 @@ func TestB6_Decide(t *testing.T) {
 		{"a record must not use up the only attempt of CountBeforeStart", RetryPolicy{MaxAttempts: 1, CountBeforeStart: true}, failure{kind: leaseLost, lostLeases: 2, counted: true},
 			disposition{action: holdUnacked, wait: time.Second, jitter: around}},
 
+		// A broker's copy of a stored retry leaves the schedule alone.
+		{"a failed copy does not count, even in the last attempt", aside, failure{cause: failed, attempts: 3, stored: true},
+			disposition{action: ackCopy}},
+		{"a copy that was counted in advance", aside, failure{cause: failed, counted: true, number: 2, stored: true},
+			disposition{action: ackCopy, count: takeBack}},
+		{"a copy that loses its lease", aside, failure{kind: leaseLost, lostLeases: 2, counted: true, stored: true},
+			disposition{action: ackCopy}},
+		{"a permanent error of a copy ends the message", aside, failure{cause: permanent, attempts: 1, stored: true},
+			disposition{action: markDead, count: countAttempt, queue: true, hook: runHook, line: logDeadPermanently}},
+
 		// Messages that are dead without further attempts.
 		{"an invalid key", aside, failure{cause: unusable, badKey: true},
 			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
 // executor runs one delivery in [Attempts]. After a failure, [decide] chooses the outcome, the writer stores it,
@@ -28,6 +29,7 @@ type executor struct {
 	deadline deadline
 
 	rowID string // the ID under which the failed message was stored
+	begun int    // the count that CountBeforeStart has given the current attempt, or 0
 }
 
 // newExecutor replaces the context of msg. The caller restores it.
@@ -43,7 +45,7 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	if details.OrderingKey = j.policy.OrderingKey; details.OrderingKey != "" {
 		details.TopicKey, details.RecordKeys = j.record.Delivery.Hold.TopicKey, j.record.Delivery.Hold.RecordKeys
 	}
-	e.writer, e.holder = writer{j}, newHolder(j)
+	e.writer, e.holder = writer{j, &e.holder}, newHolder(j)
 	e.queuer, e.deadline = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}, deadline{job: j}
 	e.seam.e, j.names = e, identity.Plain{Entered: &j.record}
 	if !a.ids.Final || j.record.Delivery.Stored != nil {
@@ -79,6 +81,13 @@ func (e *executor) run() (_ []*message.Message, err error) {
 	}
 	if kept, err := e.queuer.storeIfBlocked(); kept || err != nil {
 		return nil, err
+	}
+	if e.countsBeforeStart() && e.record.Delivery.Stored == nil {
+		leave, ok := e.turns.take(&e.holder)
+		if !ok {
+			return nil, inbox.ErrInFlight
+		}
+		defer leave()
 	}
 	if !e.holder.awaitBackoff() {
 		return nil, errHeld
@@ -178,7 +187,7 @@ func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed
 }
 
 // begin starts an attempt, and reports whether it was counted in advance. If ok is false, the message is
-// dead instead, and err is the result of the delivery.
+// dead or stored instead, and err is the result of the delivery.
 func (e *executor) begin() (counted, ok bool, err error) {
 	if d := e.record.Delivery; d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
 		cause := errors.New(d.Stored.Invalid)
@@ -191,7 +200,12 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		e.record.Delivery.Report(delivery.Failed, cause)
 		return false, false, e.buryCrashed(e.failure(expired, cause, false), stored.ExpiredLeases)
 	}
-	begun := e.writer.countBeforeStart()
+	begun, isCopy := e.writer.countBeforeStart()
+	// The crash of a copy is not counted, so its redelivery is left to the stored message.
+	if isCopy && transport.IsMarkedRedelivered(e.msg) && e.canStore() && e.queuer.force(e.ctx, e.record, e.policy.OrderingKey) {
+		return false, false, nil
+	}
+	e.begun = begun
 	e.number.start(begun)
 	if begun > e.policy.MaxAttempts && begun > 0 {
 		if err := e.buryCrashed(e.failure(crashed, errBegun, true), begun-1); !errors.Is(err, inbox.ErrInFlight) {
@@ -217,6 +231,9 @@ func (e *executor) buryCrashed(f failure, attempts int) error {
 // failure returns the facts that are known before any query.
 func (e *executor) failure(kind failureKind, cause error, counted bool) failure {
 	f := failure{kind: kind, cause: cause, counted: counted, attempts: 1, inPlace: e.holder.crowded == nil}
+	if counted {
+		f.number = e.begun
+	}
 	f.uncommitted = e.record.Delivery.Uncommitted.Load()
 	if stored := e.record.Delivery.Stored; stored != nil && stored.Key.Claim != nil {
 		f.source = fromAccept
@@ -257,7 +274,7 @@ func (e *executor) afterTransient(f failure) error {
 	f.badKey, f.nacks, f.nackSent = key.Validate() != nil, e.nacks.get(key)+1, unlessNacked(e.record.Delivery.Message, nil) != nil
 	f.duplicate = e.isProcessed(f.cause)
 	d := decide(e.policy, f)
-	if f.counted = false; d.count == takeBack {
+	if f.counted, f.number = false, 0; d.count == takeBack {
 		e.writer.uncount()
 	}
 	if d.action == ackDuplicate {
@@ -367,7 +384,7 @@ func (e *executor) carryOut(res result) error {
 	case markDead:
 		e.rowID = res.rowID
 		return nil
-	case retryLater:
+	case retryLater, ackCopy:
 		e.rowID = res.rowID
 		e.queuer.delayAck()
 		return nil
@@ -398,7 +415,7 @@ func (e *executor) hold(res result) error {
 			res.record = e.names.Failed(e.ctx)
 		}
 		res.crowded, res.queueFailed = true, false
-		if moved, err := e.writer.postpone(res.record, res.failure); err == nil && moved.action == retryLater {
+		if moved, err := e.writer.postpone(res.record, res.failure); err == nil && moved.rowID != "" {
 			e.rowID = moved.rowID
 			e.backoffs.clear(e.record.Key)
 			return nil

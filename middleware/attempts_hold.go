@@ -2,10 +2,12 @@ package middleware
 
 import (
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/middleware/internal/bounded"
 )
 
@@ -80,6 +82,17 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 		return holdCrowded
 	}
 	return holdInterrupted
+}
+
+// whileLeased repeats call while it returns [delivery.ErrRowLeased], for as long as the delivery can be held.
+func (h *holder) whileLeased(call func() error) error {
+	unacked := *h
+	unacked.stay()
+	for poll := 5 * time.Millisecond; ; poll = min(2*poll, blockedPoll) {
+		if err := call(); !errors.Is(err, delivery.ErrRowLeased) || unacked.wait(poll) != holdElapsed {
+			return err
+		}
+	}
 }
 
 // waitInTest is [holder.wait] on the clock of routertest.

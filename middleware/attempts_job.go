@@ -73,8 +73,28 @@ func (j *job) canStore() bool {
 
 // storeContext returns the context for recording a failure of r. It is not canceled with the delivery's context.
 func (j *job) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(j.withOptions(r), countTimeout)
+}
+
+// withOptions is like storeContext, without a timeout.
+func (j *job) withOptions(r identity.Record) context.Context {
 	r.Details.Tenant = r.Key.Tenant
-	return context.WithTimeout(delivery.WithStoreOptions(context.WithoutCancel(j.ctx), r.Details), countTimeout)
+	return delivery.WithStoreOptions(context.WithoutCancel(j.ctx), r.Details)
+}
+
+// isEnding reports whether the delivery must stop waiting, for example because of a shutdown.
+func (j *job) isEnding() bool {
+	select {
+	case <-j.policy.Ending:
+		return true
+	default:
+		return j.record.Delivery.Interrupted()
+	}
+}
+
+// countsBeforeStart reports whether CountBeforeStart applies to the delivery.
+func (j *job) countsBeforeStart() bool {
+	return j.policy.CountBeforeStart && j.policy.MaxAttempts >= 0 && j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
 }
 
 // isKnown reports whether key is known to be processed or accepted, under the consumer's current or former name.

@@ -74,8 +74,11 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	var named *identity.Record
 	for refused := true; refused && err == nil; {
 		err = retryLookup(q.ctx, q.policy.Ending, func(err error) { line.LogRepeating(q.cfg.Logger, err, fields(q.record.Key)) }, func() (err error) {
-			kept, named, err = q.tryBehind(named, key, how)
-			if refused = errors.Is(err, delivery.ErrBlocked); refused {
+			err = q.holder.whileLeased(func() (err error) {
+				kept, named, err = q.tryBehind(named, key, how)
+				return err
+			})
+			if refused = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased); refused {
 				return nil
 			}
 			return err
@@ -85,6 +88,9 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 			case holdInterrupted:
 				err = errBlocked
 			case holdCrowded:
+				if !how.Refuse { // the wait for a leased row has ended
+					err = errBlocked
+				}
 				how.Refuse = false
 			case holdElapsed:
 			}
@@ -104,8 +110,8 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 const blockedPoll = 250 * time.Millisecond
 
 // errBlocked causes the nack of a message that has stayed unacked for as long as allowed, while
-// waiting for an earlier message with its ordering key. It applies only to subscriptions that do
-// not move waiting messages to the retry queue.
+// waiting for an earlier message with its ordering key. It applies to subscriptions that do
+// not move waiting messages to the retry queue, and to the copy of a leased row.
 var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
 // tryBehind stores the message if it is blocked. Naming a message can be expensive, so tryBehind first checks
@@ -235,7 +241,10 @@ func (q *queuer) storePaused() bool {
 		return duplicate
 	}
 	var kept bool
-	q.limited(q.ctx, func() { _, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true}) })
+	err = q.holder.whileLeased(func() (err error) {
+		q.limited(q.ctx, func() { _, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true}) })
+		return err
+	})
 	if err != nil {
 		q.writer.logUnstored(err, q.record)
 	}

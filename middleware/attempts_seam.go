@@ -182,9 +182,13 @@ type host struct{ e *executor }
 
 func (h host) State(key inbox.Key) (inbox.State, error) { return h.e.stateOf(key) }
 func (h host) UntilAvailable(call func() error) error   { return h.e.untilAvailable(call) }
-func (h host) CountBeforeStart() int                    { return h.e.writer.countBeforeStart() }
 func (h host) Uncount()                                 { h.e.writer.uncount() }
 func (h host) Retire(key inbox.Key)                     { h.e.writer.retire(key) }
+
+func (h host) CountBeforeStart() int {
+	n, _ := h.e.writer.countBeforeStart()
+	return n
+}
 
 func (h host) LogUnrecorded(err error, operation string) {
 	h.e.logUncounted(err, operation, h.e.record.Key)

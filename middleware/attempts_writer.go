@@ -15,7 +15,10 @@ import (
 )
 
 // writer makes the writes of [Attempts]. Except for queue, they continue after the delivery's context is canceled.
-type writer struct{ *job }
+type writer struct {
+	*job
+	holder *holder
+}
 
 // A result is a failure after its writes, with the final decision about it.
 type result struct {
@@ -62,9 +65,14 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 	if d.count != countAttempt {
 		return result{failure: f, disposition: d, record: r}, nil
 	}
-	ctx, cancel := w.countContext(r, d)
-	defer cancel()
-	attempts, err := w.store.Fail(ctx, failureOf(r, f.cause, f.counted))
+	var attempts int
+	err := w.writeCount(r, f, func(ctx context.Context, _ inbox.Postponed) (err error) {
+		attempts, err = w.store.Fail(ctx, failureOf(r, f.cause, f.counted))
+		return err
+	})
+	if errors.Is(err, delivery.ErrAlreadyStored) {
+		return w.excuse(r, f), nil
+	}
 	if err == nil {
 		f.attempts, f.counted = attempts, true
 	} else if !errors.Is(err, inbox.ErrInFlight) {
@@ -83,21 +91,21 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 	}
 	var attempts int
 	var wait time.Duration
-	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, again bool) (err error) {
+	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, again bool) error {
 		f.counted = f.counted && !again
-		d := decide(w.policy, f)
-		ctx, cancel := w.countContext(r, d)
-		defer cancel()
-		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
-		p.Payload = slices.Clone(p.Payload) // the subscriber may deliver these bytes again
-		p.Error, p.Counted = f.cause.Error(), f.counted || d.count != countAttempt
-		attempts, wait, err = w.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration {
-			counted := f
-			counted.attempts = attempts
-			return w.backoff(decide(w.policy, counted))
+		return w.writeCount(r, f, func(ctx context.Context, p inbox.Postponed) (err error) {
+			p.Payload = slices.Clone(p.Payload) // the subscriber may deliver these bytes again
+			attempts, wait, err = w.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration {
+				counted := f
+				counted.attempts = attempts
+				return w.backoff(decide(w.policy, counted))
+			})
+			return err
 		})
-		return err
 	})
+	if errors.Is(err, delivery.ErrAlreadyStored) {
+		return w.excuse(r, f), nil
+	}
 	if err != nil {
 		if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
 			w.logUnstored(err, r)
@@ -122,15 +130,61 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 	return res, nil
 }
 
-// countContext returns the context for counting a failure of r.
-func (w writer) countContext(r identity.Record, d disposition) (context.Context, context.CancelFunc) {
+// writeCount calls count with the context and the message for counting f, a failure of r.
+func (w writer) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
+	d, p := decide(w.policy, f), r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+	p.Error, p.Counted = f.cause.Error(), f.counted || d.count != countAttempt
+	if f.isExcusable() {
+		r.Details.Copy = &p
+	}
+	if f.counted {
+		r.Details.Number = f.number
+	}
 	if r.Details.Uncounted = d.count != countAttempt; d.grace {
 		r.Details.Grace = w.policy.gracePeriod
 	}
 	if d.early {
 		r.Details.Earliest = w.policy.earliest
 	}
-	return w.storeContext(r)
+	err := w.holder.whileLeased(func() error {
+		return w.persist(r, func(ctx context.Context, _ *time.Timer) error { return count(ctx, p) })
+	})
+	if errors.Is(err, delivery.ErrRowLeased) && f.number > 0 {
+		w.uncount()
+	}
+	return err
+}
+
+// excuse returns the result of a failure that the store has recognized as that of a copy.
+func (w writer) excuse(r identity.Record, f failure) result {
+	f.stored = true
+	d := decide(w.policy, f)
+	if d.count == takeBack {
+		w.uncount()
+	}
+	return result{failure: f, disposition: d, record: r, rowID: r.Key.MessageID}
+}
+
+// persist calls write with the options of r, and with the timer that cancels its context after countTimeout. It
+// repeats a write that has only waited for the pool, because giving up would repeat the handler.
+func (w writer) persist(r identity.Record, write func(context.Context, *time.Timer) error) error {
+	for {
+		ctx, cancel := context.WithCancel(w.withOptions(r))
+		timeout := time.AfterFunc(countTimeout, cancel)
+		err := write(ctx, timeout)
+		timedOut := !timeout.Stop() && errors.Is(err, context.Canceled)
+		cancel()
+		if !timedOut {
+			return err
+		}
+		began := !errors.As(err, new(delivery.NotBegunError))
+		// Watermill would take context.Canceled for a shutdown.
+		err = fmt.Errorf("%w after %s: %s", context.DeadlineExceeded, countTimeout, err.Error())
+		if began || w.isEnding() {
+			return err
+		}
+		logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
+	}
 }
 
 // backoff returns the backoff of d. Under routertest, it has no jitter.
@@ -181,12 +235,17 @@ func (w writer) bury(res result) (_ result, err error) {
 
 func (w writer) writeDead(row identity.Record, res result) error {
 	hook := w.deadHook(res.hook)
-	if row.Details.Hook, row.Details.NoHook = hook, hook == nil; res.hook == runHook {
+	if row.Details.NoHook = hook == nil; res.hook == runHook {
 		row.Details.LimitHook = w.limitDeadHook
 	}
-	ctx, cancel := w.storeContext(row)
-	defer cancel()
-	err := w.store.Bury(ctx, deadOf(row, res.cause, res.attempts))
+	timed := &timedHook{hook: hook}
+	if hook != nil {
+		row.Details.Hook = timed.run
+	}
+	err := w.persist(row, func(ctx context.Context, timeout *time.Timer) error {
+		timed.transaction = timeout
+		return w.store.Bury(ctx, deadOf(row, res.cause, res.attempts))
+	})
 	if hookErr := (delivery.DeadHookError{}); errors.As(err, &hookErr) && hookErr.Committed {
 		logDeadHookCommittedAndFailed.Log(w.cfg.Logger, err, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic}))
 		return nil
@@ -234,7 +293,7 @@ func (w writer) limitDeadHook(ctx context.Context) context.Context {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
 	r := cfg.request(ctx, w.record.Key.Consumer)
-	r.Urgent = true // a backlog can outlast countTimeout, and the handler would then run again
+	r.Urgent = true // the delivery must not wait for its consumer's whole backlog
 	return r
 }
 
@@ -247,6 +306,9 @@ func (w writer) queue(ctx context.Context, r identity.Record, orderingKey string
 	r, err = withFreeID(w.names.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
 		r.Details.OrderingKey, r.Details.Queueing, r.Details.PassedOn = orderingKey, how, r.Details.PassedOn || d.Result().PassedOn
 		kept, hasCopy, err = w.retryQueue.Behind(delivery.WithStoreOptions(ctx, r.Details), d.Postponed(r.Key, r.Topic, r.Details))
+		if how.Force && (d.Rescue || d.Discards != nil) && errors.Is(err, delivery.ErrRowLeased) {
+			return delivery.ErrIDTaken // a nack could discard the message, so it gets a separate row
+		}
 		return err
 	})
 	if kept {
@@ -258,15 +320,22 @@ func (w writer) queue(ctx context.Context, r identity.Record, orderingKey string
 // countBeforeStart counts the delivery as failed in advance if CountBeforeStart is set, and returns the new
 // failure count, or 0 if it did not count. Store errors are ignored: if the database is
 // unavailable, [UnitOfWork] waits for it later in this delivery.
-func (w writer) countBeforeStart() int {
-	if !w.policy.CountBeforeStart || w.policy.MaxAttempts < 0 || w.record.Key.Validate() != nil || delivery.UnreadableIn(w.ctx) != nil {
-		return 0
+//
+// It does not count a copy of a stored message, because the stored message could take that count for a crash.
+func (w writer) countBeforeStart() (n int, isCopy bool) {
+	if !w.countsBeforeStart() {
+		return 0, false
 	}
-	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, delivery.Details{Provisional: true}), failureOf(w.record, errBegun, false))
+	r, details := &w.record, delivery.Details{Provisional: true}
+	if r.Delivery.Stored == nil {
+		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+		details.Copy = &p
+	}
+	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), failureOf(*r, errBegun, false))
 	if err != nil {
-		return 0
+		return 0, errors.Is(err, delivery.ErrAlreadyStored) || errors.Is(err, delivery.ErrRowLeased)
 	}
-	return n
+	return n, false
 }
 
 // uncount reverts countBeforeStart.
@@ -319,6 +388,9 @@ func (w writer) logNextTry(r identity.Record, attempts int, wait time.Duration, 
 }
 
 func (w writer) logUnstored(err error, r identity.Record) {
+	if errors.Is(err, delivery.ErrRowLeased) { // the store works
+		return
+	}
 	logFailedMessageNotStored.LogRepeating(w.cfg.Logger, err,
 		fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
 }

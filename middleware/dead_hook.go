@@ -2,8 +2,10 @@ package middleware
 
 import (
 	"context"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
 // DeadHook is a function that runs in the transaction that marks an inbox message as dead. Use it
@@ -15,7 +17,7 @@ import (
 //
 // ctx carries that transaction, also for leased and joined handlers. It has the values of the
 // delivery's context, but not those that the application's middlewares add. It expires 30 seconds
-// after the transaction is requested. dead has copies of the payload and metadata that are stored.
+// after the hook is first called. dead has copies of the payload and metadata that are stored.
 //
 // The hook's writes commit at most once per consumer and message ID, and per idempotency key, even
 // if the message is redelivered or replayed and dies again. The record of the hook is kept for the
@@ -55,3 +57,24 @@ import (
 // The hook's record is a processed message of the consumer "(dead hook)/NAME", so do not use that
 // prefix. The console lists these records, but Find reports one only if you name its consumer.
 type DeadHook func(ctx context.Context, dead inbox.Dead) error
+
+// timedHook gives a dead hook its whole timeout, however long its transaction has waited to begin.
+type timedHook struct {
+	hook        delivery.DeadHook
+	transaction *time.Timer // cancels the hook's transaction
+	deadline    time.Time   // also applies to a rerun after a conflict
+}
+
+func (h *timedHook) run(ctx context.Context, dead inbox.Dead) error {
+	const commitTime = 5 * time.Second
+	if h.deadline.IsZero() {
+		h.deadline = time.Now().Add(countTimeout)
+		h.transaction.Reset(countTimeout + commitTime)
+	}
+	limited, cancel := context.WithDeadline(ctx, h.deadline)
+	context.AfterFunc(ctx, cancel) // the hook's commit callbacks may still use the context
+	if err := h.hook(limited, dead); err != nil {
+		return err
+	}
+	return limited.Err()
+}

@@ -39,6 +39,12 @@ var (
 		Detail:  "The message's failure count or its entry in the retry queue could not be updated. With a wrong count, the message may become a dead letter earlier or later than configured.",
 		Remedy:  "Check the database.",
 	}
+	logFailureWriteDelayed = logline.Error{
+		Event:   "failure_write_delayed",
+		Message: "Storing a failure timed out and is retried",
+		Detail:  "The transaction that stores a failure count, a retry or a dead message could not begin within 30 seconds. The message stays unacked, and its handler does not run again during the wait.",
+		Remedy:  "Check for a full connection pool, and for slow handlers that hold the consumer's share of it.",
+	}
 	logFailedMessageNotStored = logline.Error{
 		Event:   "failed_message_not_stored",
 		Message: "Failed message could not be stored",

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
 // Hold configures the backoff of a subscription that delivers in order. A failed message is stored
@@ -81,6 +83,14 @@ var ErrSecondPayload = fmt.Errorf("%w with another payload", ErrIDTaken)
 // ErrBlocked reports that a message cannot be handled yet, because an earlier message with the same
 // ordering key is unprocessed; see [Queueing.Refuse].
 var ErrBlocked = errors.New("an earlier message with the same ordering key is unprocessed")
+
+// ErrRowLeased reports that a broker's copy of a stored message cannot be acked yet. A subscriber has leased the
+// row, and may delete it without processing the message.
+var ErrRowLeased = fmt.Errorf("%w: its stored copy is being delivered", inbox.ErrInFlight)
+
+// ErrAlreadyStored reports that a delivery was not counted, because it is a copy of a stored message;
+// see [Details.Copy].
+var ErrAlreadyStored = errors.New("the inbox already stores the message")
 
 // ErrAckDeadline marks the failure of a handler that was still running when the subscriber stopped
 // waiting for the ack.

@@ -14,6 +14,12 @@ import (
 // callers that check only for that documented error still match it.
 var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or was stored with Accept", inbox.ErrInFlight)
 
+// A NotBegunError is the error of a write whose transaction did not begin, so the write can be repeated.
+type NotBegunError struct{ Err error }
+
+func (e NotBegunError) Error() string { return e.Err.Error() }
+func (e NotBegunError) Unwrap() error { return e.Err }
+
 // Details are extra arguments for the inbox store's methods Fail, Postpone, Behind and Bury.
 type Details struct {
 	rowformat.Origin
@@ -35,6 +41,12 @@ type Details struct {
 	Tenant string
 	// Provisional is set if Fail counts a delivery before its handler runs, so there is no error yet.
 	Provisional bool
+	// Copy, if set, is the broker's message that Fail or Postpone counts. If the retry queue holds it unchanged,
+	// they leave its count and due time alone, and return [ErrAlreadyStored] or [ErrRowLeased].
+	Copy *inbox.Postponed
+	// Number, if set, is the count that the delivery got before its handler ran. It limits the result of Fail and
+	// Postpone, because a higher count includes copies that have arrived since.
+	Number int
 	// IDs decides whether a message with a provisional identity may replace a row with its ID.
 	IDs IDs
 	// KeepPayloads forbids replacing a row that has the same ID but another payload.

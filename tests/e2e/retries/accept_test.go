@@ -69,7 +69,7 @@ func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
 
 func TestB11_CorrectedResendReplacesAWaitingMessageButNotAnEdit(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		a.fail(a.start(), withPayload("edited", "broken"), withPayload("edited", "broken"))
+		a.kill(a.start(), withPayload("edited", "broken"))
 		a.stop()
 		_, err := a.store.EditDead(t.Context(), a.dead()[0].Seq, inboxstore.Edit{Payload: []byte("edit"), By: "operator"})
 		require.NoError(t, err)

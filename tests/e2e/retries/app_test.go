@@ -58,9 +58,10 @@ type app struct {
 	decorators []message.SubscriberDecorator
 	consumer   string // for accept and stored
 
-	down    atomic.Bool
-	effects recorder
-	stops   []func()
+	down     atomic.Bool
+	declined atomic.Bool // the handler fails permanently
+	effects  recorder
+	stops    []func()
 }
 
 func newApp(t *testing.T, s store, poll time.Duration) *app {
@@ -86,6 +87,9 @@ func (a *app) disableRetries() {
 }
 
 func (a *app) failIfDown(*message.Message) error {
+	if a.declined.Load() {
+		return middleware.Permanent(errDown)
+	}
 	if a.down.Load() {
 		return errDown
 	}
@@ -194,6 +198,17 @@ func (a *app) fail(b *broker, messages ...*message.Message) {
 	a.down.Store(true)
 	defer a.down.Store(false)
 	b.send(messages...)
+}
+
+// kill makes each message retry, and then ends it with a copy that fails permanently.
+func (a *app) kill(b *broker, messages ...*message.Message) {
+	a.t.Helper()
+	for _, m := range messages {
+		a.fail(b, m)
+		a.declined.Store(true)
+		b.send(m)
+		a.declined.Store(false)
+	}
 }
 
 // failAccepted accepts a message during an outage, and waits until it is retrying or dead.

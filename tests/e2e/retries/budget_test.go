@@ -41,7 +41,6 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 			{"end of grace", router.Retry{Pauses: []time.Duration{time.Millisecond}}, 2, true},
 			{"explicit MaxAttempts", router.Retry{MaxAttempts: 2}, 2, true},
 		}
-		a.cfg.Accepted.Poll = time.Minute
 		r, brokers := a.newRouter(), map[string]*broker{}
 		for _, c := range cases {
 			brokers[c.name] = newBroker(t)
@@ -50,11 +49,19 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 		}
 		a.run(r.Run, r.Running())
 		for _, c := range cases {
-			for range c.deliveries {
-				brokers[c.name].send(msg(c.name))
+			a.consumer = c.name
+			brokers[c.name].send(msg(c.name))
+			for range c.deliveries - 1 {
 				a.tick()
+				_, err := a.store.(operator).Reschedule(t.Context(), c.name, c.name, time.Now())
+				require.NoError(t, err)
+				a.await("the retry", func() bool {
+					found, err := a.store.(operator).Find(t.Context(), inbox.Lookup{Consumer: c.name, MessageID: c.name})
+					require.NoError(t, err)
+					return found[0].State == inbox.StateDead || found[0].State == inbox.StateWaiting && time.Until(found[0].At) > time.Minute
+				})
 			}
-			if a.consumer = c.name; c.dead {
+			if c.dead {
 				assert.Equal(t, inboxstore.Stored{Dead: 1}, a.stored(), c.name)
 			} else {
 				assert.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored(), c.name)

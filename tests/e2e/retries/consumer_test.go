@@ -122,7 +122,8 @@ func TestB6_B12_AddNoPublisherHandlerRetriesAndReplays(t *testing.T) {
 		r, b := a.newRouter(), newBroker(t)
 		r.AddNoPublisherHandler("billing", "orders", b, a.handler)
 		a.run(r.Run, r.Running())
-		a.fail(b, msg("retried"), msg("replayed"), msg("replayed"))
+		a.fail(b, msg("retried"))
+		a.kill(b, msg("replayed"))
 		a.retry()
 		require.Equal(t, 1, a.replay())
 		require.Equal(t, []string{"retried", "replayed"}, a.finish())
@@ -147,7 +148,9 @@ func TestB7_PurgeKeepsAnIDThatIsStoredUnderTheFormerName(t *testing.T) {
 	for service, handler := range map[string]string{"acme/shop": "billing", "shop": "orders/billing"} {
 		t.Run(service, func(t *testing.T) {
 			onSQL(t, func(t *testing.T, a *app) {
-				a.fail(a.startHandler(handler, "orders"), msg("dead"), msg("dead"), msg("waiting"))
+				b := a.startHandler(handler, "orders")
+				a.kill(b, msg("dead"))
+				a.fail(b, msg("waiting"))
 				a.stop()
 				a.cfg.Service = service
 				a.startHandler(handler, "orders").send(msg("dead"), msg("waiting"), msg("purged"))

@@ -193,7 +193,7 @@ func swallow(next message.HandlerFunc) message.HandlerFunc {
 func TestB14_HookRunsOnEveryPath(t *testing.T) {
 	for name, kill := range map[string]func(*app){
 		"permanent error": func(a *app) { a.failPermanently(); a.start().send(msg("a")) },
-		"attempts":        func(a *app) { a.start().send(msg("a"), msg("a")) },
+		"attempts":        func(a *app) { a.start().send(msg("a")); a.retry() },
 		"accepted":        func(a *app) { a.failPermanently(); a.start(); a.accept(msg("a")) },
 		"swallowed error": func(a *app) { a.start(swallow); a.accept(msg("a")) },
 		"invalid key":     func(a *app) { a.start().send(msg("a", "key", "\x00")) },

@@ -23,7 +23,9 @@ func TestB12_DecoratorsApplyOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, func(t *testing.T, a *app) {
 				a.decorators = decoding
-				a.fail(start(a), withPayload("a", "#retried"), withPayload("b", "#replayed"), withPayload("b", "#replayed"))
+				b := start(a)
+				a.fail(b, withPayload("a", "#retried"))
+				a.kill(b, withPayload("b", "#replayed"))
 				a.retry()
 				require.Equal(t, []string{"retried"}, a.effects.all())
 				require.Equal(t, 1, a.replay())

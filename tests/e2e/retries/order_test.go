@@ -20,7 +20,9 @@ func TestB11_AcceptedAndBrokerMessagesShareOneQueue(t *testing.T) {
 
 func TestB7_B11_ReplayIsLastInItsOrderingKey(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		a.fail(a.start(), ordered("1"), ordered("1"), ordered("2"), ordered("2"), ordered("waiting"))
+		b := a.start()
+		a.kill(b, ordered("1"), ordered("2"))
+		a.fail(b, ordered("waiting"))
 		require.Equal(t, "o1", a.dead()[0].Envelope.OrderingKey)
 		require.Equal(t, 2, a.replay())
 		a.retry()

@@ -64,7 +64,7 @@ func TestB11_CorrectedKeyIsNotReplaced(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.commitIDs()
 		b := a.start()
-		a.fail(b, keyed("a"), keyed("a"))
+		a.kill(b, keyed("a"))
 		require.Len(t, a.dead(), 1)
 		b.send(keyed("b"))
 		a.fail(b, ordered("head"))

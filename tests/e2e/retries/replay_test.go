@@ -38,7 +38,8 @@ const binary = "\x00\x00\x01\xff"
 func TestB7_PurgeKeepsTheKeysOfDeadAndWaitingMessages(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		b := a.start()
-		a.fail(b, keyed("dead"), keyed("dead"), msg("waiting", "key", "k2"))
+		a.kill(b, keyed("dead"))
+		a.fail(b, msg("waiting", "key", "k2"))
 		b.send(keyed("a"), msg("b", "key", "k2"), msg("purged", "key", "k3"))
 		a.purge()
 		b.send(msg("purged", "key", "k3"))
@@ -88,7 +89,7 @@ func TestB10_B11_EditKeepsBinaryMetadata(t *testing.T) {
 func TestA17_B11_DeadMessageLeavesNoRetry(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		b := a.start()
-		a.fail(b, keyed("a"), keyed("a"))
+		a.kill(b, keyed("a"))
 		b.send(keyed("b"))
 		a.retry()
 		require.Equal(t, []string{"b"}, a.finish())

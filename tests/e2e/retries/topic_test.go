@@ -21,7 +21,9 @@ func (a *app) commitWithTopic(m *message.Message) error {
 func TestB12_RetryAndReplayWaitForAHandlerOfTheirTopic(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.handler = a.commitWithTopic
-		a.fail(a.startPlain("orders", "orders", a.chain()...), msg("retried"), msg("replayed"), msg("replayed"))
+		b := a.startPlain("orders", "orders", a.chain()...)
+		a.fail(b, msg("retried"))
+		a.kill(b, msg("replayed"))
 		a.stop()
 		a.retry()
 		require.Equal(t, 1, a.replay())

@@ -1,0 +1,37 @@
+package middleware
+
+import (
+	"hash/maphash"
+	"sync"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+)
+
+// turns lets the copies of a message run one at a time under CountBeforeStart. A copy that waited for the inbox row
+// instead would already be counted, and the other copies would take that count for a crash.
+type turns struct {
+	taken sync.Map // by turnKey; each value is a channel that is closed at the end of the turn
+}
+
+type turnKey struct {
+	message inbox.Key
+	payload uint64 // different messages can arrive with the same ID
+}
+
+var turnSeed = maphash.MakeSeed()
+
+// take waits for the turn of the delivery of h. ok is false if the delivery cannot be held that long.
+func (t *turns) take(h *holder) (leave func(), ok bool) {
+	key, done := turnKey{messageKey(h.record.Key), maphash.Bytes(turnSeed, h.record.Delivery.Original.Payload)}, make(chan struct{})
+	for {
+		other, busy := t.taken.LoadOrStore(key, done)
+		if !busy {
+			return func() { t.taken.Delete(key); close(done) }, true
+		}
+		if timeutil.Sleep(h.ctx, time.Until(h.until), other.(chan struct{}), h.policy.Ending) || h.ctx.Err() != nil || h.isEnding() {
+			return nil, false
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package retries_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// heldTopic is a dead-letter publisher whose calls return only when the test allows it.
+type heldTopic struct {
+	recorder
+	release chan struct{}
+}
+
+func (p *heldTopic) Publish(topic string, messages ...*message.Message) error {
+	defer func() { <-p.release }()
+	return p.recorder.Publish(topic, messages...)
+}
+
+// watchedQueue counts the finished calls of Behind.
+type watchedQueue struct {
+	store
+	calls atomic.Int32
+}
+
+func (s *watchedQueue) Check(context.Context) error { return nil }
+func (s *watchedQueue) Unwrap() router.Inbox        { return s.store }
+
+func (s *watchedQueue) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
+	defer s.calls.Add(1)
+	return s.store.Behind(ctx, p)
+}
+
+// A message waits out a pause and goes to the dead-letter topic. It is requeued before its row is deleted.
+func TestB11_RequeuedMessageOutlivesItsRow(t *testing.T) {
+	for name, receiver := range map[string]func(*app, *broker) (*broker, func()){
+		"ordering key": func(_ *app, b *broker) (*broker, func()) { return b, func() {} },
+		"paused again": func(a *app, _ *broker) (*broker, func()) { return pausing(a) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onAllStores(t, func(t *testing.T, a *app) {
+				topic, queue := &heldTopic{release: make(chan struct{})}, &watchedQueue{store: a.store}
+				a.cfg.Inbox, a.cfg.DeadLetter = queue, router.DeadLetter{Topic: "poison", Publisher: topic}
+				b, resume := pausing(a)
+				b.send(ordered("a"))
+				a.down.Store(true)
+				resume()
+				a.await("the dead letter", func() bool { return len(topic.all()) == 1 })
+				a.down.Store(false)
+
+				b, resume = receiver(a, b)
+				calls := queue.calls.Load()
+				requeued := b.push(ordered("a"))
+				a.await("the lookup", func() bool { return queue.calls.Load() > calls })
+				close(topic.release)
+				require.True(t, b.acked(requeued))
+				resume()
+				require.Equal(t, []string{"a"}, a.finish())
+			})
+		})
+	}
+}
+
+func TestB6_FailedCopyCorrectsTheMetadata(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.handler = func(m *message.Message) error { return a.commit(m, m.Metadata["region"]) }
+		a.fail(a.start(), msg("a", "region", "unknown"), msg("a", "region", "eu"))
+		require.Equal(t, 1, a.attempts("a"))
+		a.retry()
+		require.Equal(t, []string{"eu"}, a.finish())
+	})
+}
+
+// The handler holds its failures, but an earlier deployment has stored the message.
+func TestB6_HeldCopyLeavesTheStoredRetryAlone(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.postpone("orders", msg("a"), pause)
+		a.cfg.Retry.Aside, a.sub.OrderingKey = router.Off, nil
+		a.fail(a.start(), msg("a"), msg("a"))
+		require.Equal(t, 1, a.attempts("a"))
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestB6_CountBeforeStartIgnoresTheCopyOfAnAcceptedMessage(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.cfg.Retry.CountBeforeStart = true
+		b := a.start()
+		a.down.Store(true)
+		a.accept(msg("a"))
+		a.await("the failure", func() bool { return a.stored().Waiting == 1 })
+		b.send(msg("a"))
+		require.Equal(t, 1, a.attempts("a"))
+	})
+}
+
+// A copy's crash is not counted, so running its redelivery could crash the process indefinitely.
+func TestB6_CountBeforeStartLeavesARedeliveryToTheStoredRetry(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.cfg.Retry.CountBeforeStart = true
+		runs := a.countRuns()
+		a.fail(a.start(), msg("a"), msg("a", transport.RedeliveredKey, "true"))
+		require.EqualValues(t, 1, runs.Load())
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
+
+func TestB6_CountBeforeStartWithACopyOnAnotherReplica(t *testing.T) {
+	run := func(t *testing.T, a *app) {
+		a.cfg.Retry.CountBeforeStart = true
+		started, proceed := make(chan struct{}, 2), make(chan struct{})
+		a.handler = func(*message.Message) error { started <- struct{}{}; <-proceed; return errDown }
+		first, second := a.start(), a.start()
+		original := first.push(msg("a"))
+		<-started
+		duplicate := second.push(msg("a"))
+		a.await("the copy's count", func() bool { return a.attempts("a") == 2 })
+		proceed <- struct{}{}
+		assert.True(t, first.acked(original))
+		close(proceed)
+		second.acked(duplicate)
+		require.Empty(t, a.dead())
+		require.Equal(t, 1, a.attempts("a"))
+	}
+	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
+	onEngines(t, run, "postgres", "mariadb")
+}
