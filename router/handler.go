@@ -91,6 +91,9 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	if h.stages, err = h.buildStages(); err != nil {
 		return err
 	}
+	if len(spec.subscribers) > 0 {
+		h.guardOutput(r.starting.Load())
+	}
 	if err := errors.Join(h.warnOfUnprefixedRows(ctx), h.lateRejections()); err != nil {
 		return err
 	}

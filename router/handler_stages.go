@@ -92,6 +92,24 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	return s, err
 }
 
+// guardOutput keeps a handler without an inbox from committing a message repeatedly because its output
+// has no publisher. decorated points to the publisher that Watermill calls; see [deferredPublisher].
+func (h *handler) guardOutput(decorated *message.Publisher) {
+	p, s := &h.plan, &h.stages
+	switch {
+	case p.inbox: // it skips the redelivery
+	case p.spec.wrapped && !introspect.IsNil(p.spec.publisher):
+	case s.Application.None && p.outbox: // no messages reach Watermill
+	case !isNoPublisher(*decorated):
+		s.Unpublishable = new(pipeline.Unpublishable)
+		*decorated = s.Unpublishable.Watch(*decorated, p.spec.publisher)
+	case s.Application.None:
+		s.RefuseOutput = pipeline.RejectUnpublishable
+	default:
+		s.Unpublishable = new(pipeline.Unpublishable)
+	}
+}
+
 // withInner wraps a handler's function in the inner stages.
 func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
 	if h.storesOutput() {

@@ -121,6 +121,7 @@ var (
 		Detail:  "A wrapper around the subscriber adds context values that a retry from the inbox would lack, so a failed message stays unacknowledged during its backoff.",
 		Remedy:  "Set those values in a subscriber decorator or a middleware instead.",
 	}
+	// Strict: Startup fails if the handler has an inbox and AcceptOutputLoss is not set.
 	logTopicWithoutOutbox = logline.Risk{
 		Event:   "publish_topic_without_outbox",
 		Message: "WARNING: handler has publish topic but no outbox",

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
@@ -127,8 +128,12 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(spec.cfg.Batch > 1 && !p.inbox, logBatchWithoutInbox, nil)
 	add(p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize || p.onePerPartition() && p.batchSize > 1,
 		logFewInFlight, p.inFlightAdvice())
-	add(p.inbox && !p.outbox && spec.publishTopic != "" && !spec.hasPublisher && !cfg.AcceptOutputLoss,
-		logTopicWithoutOutbox, nil)
+	if !p.outbox && spec.publishTopic != "" {
+		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
+		add(rejectsOutput && !spec.hasPublisher, logTopicWithoutOutbox, nil)
+		add(!rejectsOutput && len(spec.subscribers) > 0 && introspect.IsNil(spec.publisher), // a hidden handler's publisher is unknown
+			logline.Advisory(logTopicWithoutOutbox), p.unpublishableAdvice())
+	}
 	routes := cfg.routes()
 	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
 	add(differs, logTopologyDiffers, nil)
@@ -146,6 +151,17 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		}
 	}
 	return all
+}
+
+func (p *plan) unpublishableAdvice() watermill.LogFields {
+	effect := "a delivery fails if it returns messages."
+	if p.inbox {
+		effect = "its returned messages are lost."
+	}
+	return watermill.LogFields{
+		"detail": "The handler has no publisher either, so " + effect, "outbox_reason": p.reasons.outbox,
+		"remedy": "Set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler. If a middleware or decorator consumes the messages, add this event to SubscriberConfig.AcceptWarnings.",
+	}
 }
 
 // doubtsOrdering reports whether the subscriber might deliver in order, and the application has set

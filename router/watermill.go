@@ -243,20 +243,33 @@ func (s *subscription) identify() {
 // handlers and the forwarder may still use the publisher. Run closes it at shutdown.
 func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
 	r.starting.Store(&publisher)
-	if _, none := publisher.(noPublisher); none || publisher == nil {
+	if isNoPublisher(publisher) {
 		return nil, nil //nolint:nilnil // the handler has no publisher
 	}
-	return deferredPublisher{publisher, r}, nil
+	return deferredPublisher{publisher, &publisher, r}, nil
+}
+
+func isNoPublisher(publisher message.Publisher) bool {
+	_, none := publisher.(noPublisher)
+	return none || publisher == nil
 }
 
 type deferredPublisher struct {
-	message.Publisher
-	router *Router
+	original message.Publisher
+	current  *message.Publisher // guardOutput can wrap it before the first message
+	router   *Router
+}
+
+func (p deferredPublisher) Publish(topic string, messages ...*message.Message) error {
+	return (*p.current).Publish(topic, messages...)
 }
 
 func (p deferredPublisher) Close() error {
+	if introspect.IsNil(p.original) {
+		return nil
+	}
 	p.router.mu.Lock()
 	defer p.router.mu.Unlock()
-	p.router.closePublishers = append(p.router.closePublishers, p.Publisher.Close)
+	p.router.closePublishers = append(p.router.closePublishers, p.original.Close)
 	return nil
 }

@@ -32,6 +32,8 @@ type Stages struct {
 	Outages    *Outages               // is shared by the handlers of a router; must not be nil
 	// SubscriberTx makes the stages notice a use of watermill-sql's transaction.
 	SubscriberTx *SubscriberTx
+	// Unpublishable keeps a message from committing again if its output has found no publisher.
+	Unpublishable *Unpublishable
 
 	Telemetry message.HandlerMiddleware // records the span and counts nacks
 	Abandoned message.HandlerMiddleware // acks after a joined transaction is rolled back
@@ -112,12 +114,15 @@ var NewAttempts any
 
 // Outer returns the stages outside the application's middlewares.
 func (s Stages) Outer() []message.HandlerMiddleware {
-	var watchTx message.HandlerMiddleware
+	var watchTx, trackOutput, rejectCommitted message.HandlerMiddleware
 	if s.SubscriberTx != nil {
 		watchTx = s.SubscriberTx.watch
 	}
-	return present(s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.deadLetter(),
-		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, s.Limit, s.outsideMiddlewares)
+	if s.Unpublishable != nil {
+		trackOutput, rejectCommitted = s.Unpublishable.track, s.Unpublishable.reject
+	}
+	return present(trackOutput, s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.deadLetter(),
+		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, rejectCommitted, s.Limit, s.outsideMiddlewares)
 }
 
 // Inner returns the stages between the application's middlewares and the handler.

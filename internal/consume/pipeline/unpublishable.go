@@ -1,0 +1,148 @@
+package pipeline
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// Watermill publishes returned messages after the commit, and nacks the delivery if it has no publisher.
+// Without an inbox, every redelivery would then commit again.
+
+var (
+	// The text starts like middleware.ErrOutputWithoutOutbox, because alerts match that prefix.
+	errUnpublishable = errors.New("router: the handler returned messages, but no outbox is in force for it, and it has no publisher; " +
+		"set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler")
+	errCommitted = errors.New("router: returned messages found no outbox or publisher after the commit, so this process does not handle the message again; " +
+		"set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler (required if a middleware adds the messages)")
+)
+
+// RejectUnpublishable is [Stages.RefuseOutput] for a handler whose returned messages have no receiver.
+func RejectUnpublishable(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		if err == nil && len(produced) > 0 {
+			return nil, errUnpublishable
+		}
+		return produced, err
+	}
+}
+
+// maxUnpublishable limits the memory of an [Unpublishable].
+const maxUnpublishable = 10_000
+
+// Unpublishable replaces [RejectUnpublishable] if the application's code might consume the returned
+// messages. That code runs after the commit, so a rollback is impossible. If the messages find no
+// publisher, Unpublishable fails the redeliveries of the incoming message instead.
+//
+// The zero value is ready for a handler without a publisher.
+type Unpublishable struct {
+	watches    bool
+	publishing sync.Map // the *delivery.Delivery of each first returned message
+
+	mu     sync.RWMutex
+	failed map[fingerprint]struct{}
+}
+
+// fingerprint includes the payload, because only an inbox requires unique message IDs.
+type fingerprint struct{ id, payload [sha256.Size]byte }
+
+func fingerprintOf(d *delivery.Delivery) fingerprint {
+	return fingerprint{sha256.Sum256([]byte(d.Original.UUID)), sha256.Sum256(d.Original.Payload)}
+}
+
+func (u *Unpublishable) add(d *delivery.Delivery) {
+	key := fingerprintOf(d)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.failed == nil {
+		u.failed = map[fingerprint]struct{}{}
+	}
+	if len(u.failed) == maxUnpublishable {
+		for evicted := range u.failed {
+			delete(u.failed, evicted)
+			break
+		}
+	}
+	u.failed[key] = struct{}{}
+}
+
+func (u *Unpublishable) has(d *delivery.Delivery) (found bool) {
+	u.mu.RLock()
+	defer u.mu.RUnlock()
+	if len(u.failed) > 0 {
+		_, found = u.failed[fingerprintOf(d)]
+	}
+	return found
+}
+
+// track is the outermost stage, so it sees the messages that Watermill will publish.
+func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		d := delivery.In(msg.Context())
+		produced, err := next(msg)
+		if err != nil || len(produced) == 0 {
+			return produced, err
+		}
+		if !u.watches {
+			u.add(d)
+			return nil, errCommitted
+		}
+		if !slices.Contains(produced, nil) { // otherwise Watermill panics before it calls Publish
+			u.publishing.Store(produced[0], d)
+		}
+		return produced, nil
+	}
+}
+
+// reject runs inside the retry and dead-letter stages, which treat its error like a handler's.
+func (u *Unpublishable) reject(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if u.has(delivery.In(msg.Context())) {
+			return nil, errCommitted
+		}
+		return next(msg)
+	}
+}
+
+// Watch returns the publisher that Watermill must use in place of decorated, which is the handler's own
+// publisher with its decorators. Only a call shows whether a decorator or a nil pointer can publish.
+// Call Watch before the first message.
+func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publisher {
+	u.watches = true
+	return watchedPublisher{decorated, u, own != nil && introspect.IsNil(own)}
+}
+
+type watchedPublisher struct {
+	message.Publisher
+	output     *Unpublishable
+	nilPointer bool
+}
+
+func (p watchedPublisher) Publish(topic string, messages ...*message.Message) error {
+	d, tracked := p.output.publishing.LoadAndDelete(messages[0])
+	err := p.publish(topic, messages)
+	if tracked && errors.Is(err, message.ErrOutputInNoPublisherHandler) {
+		p.output.add(d.(*delivery.Delivery))
+		return fmt.Errorf("%w: %w", err, errCommitted)
+	}
+	return err
+}
+
+func (p watchedPublisher) publish(topic string, messages []*message.Message) (err error) {
+	if p.nilPointer {
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("%w: the publisher is a nil pointer, and panicked: %v", message.ErrOutputInNoPublisherHandler, cause)
+			}
+		}()
+	}
+	return p.Publisher.Publish(topic, messages...)
+}

@@ -1,0 +1,20 @@
+package pipeline
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+func TestUnpublishableLimitsItsMemory(t *testing.T) {
+	var u Unpublishable
+	for i := range maxUnpublishable + 10 {
+		d := &delivery.Delivery{Original: delivery.Snapshot{UUID: strconv.Itoa(i)}}
+		u.add(d)
+		require.True(t, u.has(d))
+	}
+	require.Len(t, u.failed, maxUnpublishable)
+}
