@@ -48,13 +48,13 @@ var (
 		Event:   "outbox_message_rejected",
 		Message: "Outbox message was refused, it is tried again later",
 		Detail:  "The message was rejected and will be retried with backoff.",
-		Remedy:  "Check the error.",
+		Remedy:  "Check the error. If an outbox message needs more retries, for example until its queue exists, raise ForwarderConfig.MaxRejections.",
 	}
 	logRejectionsExhausted = logline.Error{
 		Event:   "outbox_rejections_exhausted",
 		Message: "Outbox message was refused too often and is dead",
 		Detail:  "The message has reached its limit of rejections and will not be retried.",
-		Remedy:  "Fix the cause, then requeue the message.",
+		Remedy:  "Fix the cause, then requeue the message. To retry outbox messages for longer, raise ForwarderConfig.MaxRejections.",
 	}
 	logMessageUndecodable = logline.Error{
 		Event:   "outbox_message_undecodable",

@@ -150,7 +150,7 @@ func (b *batch) outcome(m *publication) error {
 	case !m.confirmed.Acked():
 		return outboxstore.Busy(fmt.Errorf("%w: %s", ErrNacked, b))
 	case b.channel.hasReturned(m):
-		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable", ErrUnroutable, b))
+		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable; to let an outbox message wait longer for its queue, raise ForwarderConfig.MaxRejections", ErrUnroutable, b))
 	}
 	return nil
 }
