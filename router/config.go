@@ -143,7 +143,8 @@ type Config struct {
 	//
 	// If Retry.Pauses and Retry.MaxAttempts are both unset, setting Accepted.MinRetry or
 	// Accepted.MaxRetry selects an exponential backoff for messages stored with
-	// [inboxstore.Store.Accept]. Such a message is then dead after 5 failed deliveries.
+	// [inboxstore.Store.Accept]. Such a message is then dead after 5 failed deliveries. Startup warns if
+	// that is sooner than with the default schedule.
 	Accepted inboxstore.SubscriberConfig
 	// AcceptOutputLoss allows a handler that has an inbox but no outbox to return messages. Those
 	// messages are lost if the process crashes between the commit and their publication. By default
@@ -152,8 +153,9 @@ type Config struct {
 
 	// Retry is the retry policy for failed messages. [SubscriberConfig] can override it.
 	Retry Retry
-	// DeadLetter sets a dead-letter topic, which receives a message after its first failed delivery. By
-	// default dead messages are stored in the inbox.
+	// DeadLetter sets a dead-letter topic, which receives a message after its first failed delivery, even
+	// with Retry.Pauses. By default dead messages are stored in the inbox. To retry first, see
+	// docs/retries.md#dead-letter-topic-or-exchange.
 	DeadLetter DeadLetter
 	// OnDead runs in the transaction that marks an inbox message as dead, for example to publish a
 	// compensation; see [middleware.DeadHook]. [SubscriberConfig] can override it. By default there

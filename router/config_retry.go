@@ -126,3 +126,10 @@ func acceptedBackoff(cfg inboxstore.SubscriberConfig) (delays []time.Duration) {
 	}
 	return delays
 }
+
+func totalDelay(schedule []time.Duration) (total time.Duration) {
+	for _, delay := range schedule {
+		total += delay
+	}
+	return total
+}

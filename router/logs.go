@@ -64,6 +64,13 @@ var (
 		Detail:  "Failed messages are redelivered without backoff.",
 		Remedy:  "Set Retry.Pauses to a backoff schedule, or to an empty slice to keep this behavior without the warning.",
 	}
+	// The field "setting" names Config.DeadLetter, Config.Accepted.MinRetry or Config.Accepted.MaxRetry. The fields
+	// "reason" and "remedy" give its effect and the fix.
+	logScheduleShortened = logline.Advisory{
+		Event:   "retry_schedule_shortened",
+		Message: "WARNING: a setting shortens the retry schedule",
+		Detail:  "Messages can become dead letters during an outage that the full schedule would outlast.",
+	}
 	// Strict: Startup fails. If this is found at run time, a failed message stays unacked during its
 	// backoff, instead of being overtaken.
 	logOrderingUnknown = logline.Risk{

@@ -3,6 +3,7 @@ package router
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/ThreeDotsLabs/watermill"
 
@@ -26,10 +27,17 @@ import (
 //   - ordering_key and on_dead report whether OrderingKey and a dead hook are set.
 //   - tries limits the handler runs per delivery, and backoff lists the delays between deliveries.
 //   - max_attempts is a number of failed deliveries, "unlimited" or "set by the broker".
+//   - accepted_backoff appears only if accepted messages have another schedule than the broker's.
 func (p *plan) logFields() watermill.LogFields {
 	policy, attempts, concurrency := p.brokerPolicy, "unlimited", "unknown"
+	backoffReason := p.reasons.backoff
 	if p.transport.Inbox {
-		policy = p.storedPolicy
+		if policy = p.storedPolicy; p.usesAcceptedBackoff() {
+			policy.Pauses, backoffReason = p.acceptedBackoff, "Config.Accepted.MinRetry or MaxRetry"
+		}
+	}
+	if p.onFailure == failTopic {
+		backoffReason += "; backoff and max_attempts apply only if a message does not reach the dead-letter topic"
 	}
 	if n := policy.MaxAttempts; p.onFailure == failBroker {
 		attempts = "set by the broker"
@@ -64,7 +72,10 @@ func (p *plan) logFields() watermill.LogFields {
 		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
 	}
 	if len(policy.Pauses) > 0 {
-		fields["backoff"], fields["backoff_reason"] = fmt.Sprint(policy.Pauses), p.reasons.backoff
+		fields["backoff"], fields["backoff_reason"] = fmt.Sprint(policy.Pauses), backoffReason
+	}
+	if p.usesAcceptedBackoff() && !p.transport.Inbox {
+		fields["accepted_backoff"] = fmt.Sprint(p.acceptedBackoff)
 	}
 	return fields
 }
@@ -105,6 +116,8 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		logNoRetryQueue, nil)
 	add(p.onFailure == failNack && p.backsOff() && p.retry.Pauses == nil && p.retry.MaxAttempts != 0 && p.retry.MaxAttempts != 1,
 		logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
+	shortened := p.shortenedSchedule(cfg)
+	add(shortened != nil, logScheduleShortened, shortened)
 
 	add(p.onFailure == failStore && p.doubtsOrdering(), logOrderingUnknown, nil)
 	add(p.onFailure == failHoldUntilConcurrent && (p.transport.InFlight == 1 || p.transport.WrapsUnordered && !p.transport.Concurrent) && spec.cfg.OrderingKey == nil,
@@ -151,6 +164,40 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 		}
 	}
 	return all
+}
+
+func (p *plan) usesAcceptedBackoff() bool {
+	return p.acceptedBackoff != nil && (p.receivesStored || p.inbox && p.transport.Inbox)
+}
+
+// shortenedSchedule returns the fields of logScheduleShortened, or nil if that warning does not apply.
+func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
+	if p.onFailure == failTopic {
+		if !p.backsOff() || len(p.retry.Pauses) == 0 {
+			return nil
+		}
+		return watermill.LogFields{
+			"setting": "Config.DeadLetter",
+			"reason":  "a message goes to the dead-letter topic after its first failed delivery, without the delays of Retry.Pauses",
+			"remedy":  "To retry first, remove Config.DeadLetter, and publish to the topic from OnDead; see docs/retries.md#dead-letter-topic-or-exchange.",
+		}
+	}
+	actual, usual := totalDelay(p.acceptedBackoff), totalDelay(p.storedPolicy.Pauses)
+	if !p.usesAcceptedBackoff() || actual >= usual {
+		return nil
+	}
+	var settings []string
+	if cfg.Accepted.MinRetry != 0 {
+		settings = append(settings, "Config.Accepted.MinRetry")
+	}
+	if cfg.Accepted.MaxRetry != 0 {
+		settings = append(settings, "Config.Accepted.MaxRetry")
+	}
+	return watermill.LogFields{
+		"setting": strings.Join(settings, ", "),
+		"reason":  fmt.Sprintf("a failing message that Accept or throttle.Intake has stored is dead after about %s instead of %s", actual, usual),
+		"remedy":  "Set Retry.Pauses, which takes precedence, or remove Accepted.MinRetry and Accepted.MaxRetry.",
+	}
 }
 
 func (p *plan) unpublishableAdvice() watermill.LogFields {

@@ -173,6 +173,45 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 	}
 }
 
+// B6: a warning names the setting that shortens a handler's schedule.
+func TestB6_ResolveShortenedSchedule(t *testing.T) {
+	const minRetry, maxRetry, deadLetter = "Config.Accepted.MinRetry", "Config.Accepted.MaxRetry", "Config.DeadLetter"
+	accepted := func(low, high time.Duration) Config {
+		return Config{Accepted: inboxstore.SubscriberConfig{MinRetry: low, MaxRetry: high}}
+	}
+	short, topic, minute := accepted(time.Second, 0), DeadLetter{Topic: "dead"}, Retry{Pauses: []time.Duration{time.Minute}}
+	both := Config{DeadLetter: topic, Retry: minute}
+	for name, test := range map[string]struct {
+		setup   setup
+		setting any
+	}{
+		"MinRetry":                        {setup{router: short}, minRetry},
+		"MaxRetry":                        {setup{router: accepted(0, 24*time.Hour)}, maxRetry},
+		"both limits":                     {setup{router: accepted(time.Second, time.Hour)}, minRetry + ", " + maxRetry},
+		"longer than the default":         {setup{router: accepted(time.Hour, time.Hour)}, nil},
+		"Pauses take precedence":          {setup{router: short, own: SubscriberConfig{Retry: minute}}, nil},
+		"no accepted messages":            {setup{router: short, own: SubscriberConfig{EnableAccepted: Off}}, nil},
+		"MinRetry without an inbox":       {setup{router: short, noInbox: true}, nil},
+		"topic and Pauses":                {setup{router: both}, deadLetter},
+		"topic and an inbox subscriber":   {setup{router: both, subscriber: fromInbox}, deadLetter},
+		"topic and a subscriber's Pauses": {setup{router: Config{DeadLetter: topic}, own: SubscriberConfig{Retry: minute}}, deadLetter},
+		"topic and MinRetry":              {setup{router: Config{DeadLetter: topic, Accepted: short.Accepted}}, nil},
+		"topic and empty Pauses":          {setup{router: both, own: SubscriberConfig{Retry: Retry{Pauses: []time.Duration{}}}}, nil},
+		"topic without an inbox":          {setup{router: both, subscriber: goChannel}, nil},
+	} {
+		p, warnings := test.setup.resolve(t)
+		assert.Equal(t, test.setting, p.shortenedSchedule(test.setup.router)["setting"], name)
+		assert.Equal(t, test.setting != nil, strings.Contains(fmt.Sprint(warnings), logScheduleShortened.Event), name)
+	}
+
+	p, _ := setup{router: short}.resolve(t)
+	assert.Subset(t, p.logFields(), watermill.LogFields{"accepted_backoff": "[1s 2s 4s 8s]", "max_attempts": "7"})
+	p, _ = setup{router: short, subscriber: fromInbox}.resolve(t)
+	assert.Subset(t, p.logFields(), watermill.LogFields{"backoff": "[1s 2s 4s 8s]", "max_attempts": "5"})
+	p, _ = setup{router: both}.resolve(t)
+	assert.Contains(t, p.logFields()["backoff_reason"], "only if a message does not reach the dead-letter topic")
+}
+
 // A13, A22: the consumer, mode, inbox and concurrency of a plan.
 func TestA13_A22_ResolveExecution(t *testing.T) {
 	for want, s := range map[string]setup{

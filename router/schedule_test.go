@@ -1,0 +1,100 @@
+package router_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+func publishDead(outbox message.Publisher, topic string) middleware.DeadHook {
+	return func(ctx context.Context, dead inbox.Dead) error {
+		letter := message.NewMessageWithContext(ctx, watermill.NewUUID(), dead.Payload)
+		letter.Metadata.Set("consumer", dead.Consumer)
+		letter.Metadata.Set("original_id", dead.MessageID)
+		letter.Metadata.Set("error", inbox.Clean(dead.Error, 1000))
+		return outbox.Publish(topic, letter)
+	}
+}
+
+func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
+	recipe := func(path string) string {
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		return string(regexp.MustCompile(`(?ms)^func publishDead\(.*?^}`).Find(text))
+	}
+	require.NotEmpty(t, recipe("../docs/retries.md"))
+	require.Equal(t, recipe("schedule_test.go"), recipe("../docs/retries.md"))
+
+	synctest.Test(t, func(t *testing.T) {
+		letters := make(fake.Sink, 2)
+		b := newBench(t, pauses(time.Second, 10*time.Second), func(c *router.Config) {
+			c.Publisher, c.OnDead = letters, publishDead(c.Outbox.(*outboxstore.Memory).Publisher(), "dead_letters")
+		})
+		var runs atomic.Int32
+		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error {
+			runs.Add(1)
+			return errors.New("declined \xff")
+		})
+		stopped := b.start(t, t.Context())
+		b.publish(t, "in", "order")
+		letter := receive(t, letters)
+		assert.EqualValues(t, 3, runs.Load())
+		assert.Equal(t, "{}", string(letter.Payload))
+		assert.Subset(t, letter.Metadata, message.Metadata{"consumer": "h", "original_id": "order", "error": "declined ?"})
+		b.publish(t, "in", "invalid\x00")
+		assert.NotEmpty(t, receive(t, letters).Metadata["error"])
+		require.NoError(t, b.Close())
+		require.NoError(t, stopped())
+		assert.Empty(t, letters)
+		assert.NotContains(t, b.log.String(), "retry_schedule_shortened")
+	})
+}
+
+// The warning appears exactly if the message dies early, and Strict accepts it.
+func TestB6_ShortenedScheduleOfAnInboxSubscriber(t *testing.T) {
+	short := inboxstore.SubscriberConfig{MinRetry: 200 * time.Millisecond}
+	for name, test := range map[string]struct {
+		router, own inboxstore.SubscriberConfig
+		dead        int
+	}{
+		"the router's MinRetry":     {router: short, dead: 1},
+		"the subscriber's MinRetry": {own: short},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBench(t, func(c *router.Config) { c.Strict, c.Accepted = true, test.router })
+				test.own.Consumer = "h"
+				subscriber, err := inboxstore.NewSubscriber(b.inbox, test.own)
+				require.NoError(t, err)
+				b.AddConsumerHandler("h", "in", subscriber, func(*message.Message) error { return errPlanned })
+				stopped := b.start(t, t.Context())
+				_, err = b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "h", Envelope: outboxstore.Envelope{Topic: "in", Message: message.NewMessage("1", nil)}})
+				require.NoError(t, err)
+				time.Sleep(5 * time.Minute)
+				require.NoError(t, b.Close())
+				require.NoError(t, stopped())
+				dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+				require.NoError(t, err)
+				assert.Len(t, dead, test.dead)
+				assert.Equal(t, test.dead, b.log.Count("error", "event=retry_schedule_shortened", "about 3s instead of 2h36m12s"), b.log)
+			})
+		})
+	}
+}
