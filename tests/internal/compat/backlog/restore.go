@@ -27,8 +27,8 @@ func Restore(t *testing.T, db *sql.DB, d dialect.Dialect, file string) {
 	}
 	var filledAt int64
 	require.NoError(t, db.QueryRow("SELECT "+newest+" FROM inbox_messages").Scan(&filledAt))
-	shift := fmt.Sprintf("(%d) * %s", time.Now().Add(-time.Minute).UnixMicro()-filledAt, unit)
-	for table, columns := range map[string][]string{
+	micros := time.Now().Add(-time.Minute).UnixMicro() - filledAt
+	shiftTimes(t, db, dump, fmt.Sprintf("(%d) * %s", micros, unit), epoch, map[string][]string{
 		"inbox_messages":  {"recorded_at"},
 		"inbox_stored":    {"due_at", "lease_until", "finished_at"},
 		"inbox_failures":  {"first_failed_at", "last_failed_at"},
@@ -39,7 +39,16 @@ func Restore(t *testing.T, db *sql.DB, d dialect.Dialect, file string) {
 		// On MySQL, a mark applies only if it is not older than the row's finished_at.
 		"inbox_stored_marks":    {"canceled_at", "erased_at"},
 		"outbox_messages_marks": {"canceled_at", "erased_at"},
-	} {
+	})
+	// The throttle stores microseconds on every database, and 0 for an unset time.
+	shiftTimes(t, db, dump, fmt.Sprintf("(%d)", micros), "0", map[string][]string{
+		"inbox_stored_throttles": {"started_at", "limited_at"},
+		"inbox_stored_rates":     {"started_at", "expires_at"},
+	})
+}
+
+func shiftTimes(t *testing.T, db *sql.DB, dump []byte, shift, epoch string, tables map[string][]string) {
+	for table, columns := range tables {
 		if !bytes.Contains(dump, []byte(table)) {
 			continue // the release had no such table
 		}

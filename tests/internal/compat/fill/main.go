@@ -19,6 +19,10 @@
 // flags. To regenerate them, delete only fill/incidents.go and identities/verify*.go.
 //
 // With -incidents it stores the messages of package incidents. Row format 4 has a directory for each of the four flags.
+//
+// With -throttled it stores the messages of package throttled. For a release before 0022c50e, also delete
+// fill/throttled.go. Release 0022c50e has no directories for -controls and -identities, because their formats are
+// those of c1892b72.
 package main
 
 import (
@@ -54,8 +58,8 @@ import (
 // dumpMariaDB is set by mariadb.go.
 var dumpMariaDB func(dsn string) error
 
-// These functions are set by controls.go, identities.go and incidents.go.
-var fillControls, fillIdentities, fillIncidents func(t require.TestingT, db *sql.DB, d dialect.Dialect)
+// These functions are set by controls.go, identities.go, incidents.go and throttled.go.
+var fillControls, fillIdentities, fillIncidents, fillThrottled func(t require.TestingT, db *sql.DB, d dialect.Dialect)
 
 // replaceHostName is set by identities.go. The fills store no host name in earlier releases.
 var replaceHostName = func(require.TestingT, *sql.DB) {}
@@ -71,16 +75,17 @@ func main() {
 	withControls := flag.Bool("controls", false, "store paused, canceled, erased, recurring and compensated messages through a router")
 	withIdentities := flag.Bool("identities", false, "store reused IDs, split messages and provisional keys through a router")
 	withIncidents := flag.Bool("incidents", false, "store expired leases, publish errors, reports and erasures without stored data")
+	withThrottled := flag.Bool("throttled", false, "store used rates and a throttled backlog through intakes")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		log.Fatal("usage: fill [-backlog|-controls|-identities|-incidents] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
+		log.Fatal("usage: fill [-backlog|-controls|-identities|-incidents|-throttled] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
 	}
-	if err := run(flag.Arg(0), *withBacklog, *withControls, *withIdentities, *withIncidents); err != nil {
+	if err := run(flag.Arg(0), *withBacklog, *withControls, *withIdentities, *withIncidents, *withThrottled); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(where string, withBacklog, withControls, withIdentities, withIncidents bool) error {
+func run(where string, withBacklog, withControls, withIdentities, withIncidents, withThrottled bool) error {
 	driver, dsn, d := "postgres", where, dialect.Postgres
 	if where == "sqlite" {
 		dir, err := os.MkdirTemp("", "fill")
@@ -117,6 +122,8 @@ func run(where string, withBacklog, withControls, withIdentities, withIncidents 
 		fillIdentities(fatal{}, db, d)
 	case withIncidents:
 		fillIncidents(fatal{}, db, d)
+	case withThrottled:
+		fillThrottled(fatal{}, db, d)
 	default:
 		if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
 			return err
@@ -289,12 +296,16 @@ func dumpSQLite(db *sql.DB) error {
 
 // dumpTable prints a table as INSERT statements, using SQLite's quote function for the values.
 func dumpTable(db *sql.DB, table string) error {
-	var list string
+	var list, order string
 	err := db.QueryRow(`SELECT group_concat('quote("' || name || '")', ' || '', '' || ') FROM pragma_table_info(?)`, table).Scan(&list)
 	if err != nil {
 		return err
 	}
-	rows, err := db.Query(`SELECT ` + list + ` FROM ` + table + ` ORDER BY rowid`)
+	// The throttle's tables have no rowid.
+	if err := db.QueryRow(`SELECT iif(wr, '1', 'rowid') FROM pragma_table_list(?)`, table).Scan(&order); err != nil {
+		return err
+	}
+	rows, err := db.Query(`SELECT ` + list + ` FROM ` + table + ` ORDER BY ` + order)
 	if err != nil {
 		return err
 	}

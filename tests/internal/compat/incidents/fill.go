@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fill stores the samples in empty tables. Run it with the release of row format 4.
+// Fill stores the samples in empty tables. Run it with a release of row format 4.
 func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s := newService(context.Background(), t, db, d)
 	s.fillCrashed(dead)
@@ -28,7 +28,7 @@ func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 		}
 		s.awaitRows(1, `inbox_schema_reports WHERE timeouts <> '[]'`)
 	})
-	require.Equal(t, contents(compensated), s.hooks)
+	require.Subset(t, contents(compensated), s.hooks) // Verify and Verify0022c50e check whether the hook has run
 	s.fillCrashed(slices.Concat(belowLimit, atLimit))
 	s.fillOutbox()
 	s.fillErased()

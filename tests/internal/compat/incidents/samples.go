@@ -36,7 +36,7 @@ var (
 	atLimit = []sample{{"at-limit", leaseLimit, false}, {"retry-at-limit", leaseLimit, true}, {"hook-crashed", leaseLimit + 1, false}}
 
 	dead        = []sample{compensated, hookSkipped}
-	compensated = sample{"compensated", leaseLimit, false} // its dead hook has committed
+	compensated = sample{"compensated", leaseLimit, false} // release c1892b72 has committed its dead hook
 	hookSkipped = sample{"hook-skipped", leaseLimit + 2, false}
 )
 

@@ -26,8 +26,17 @@ var samples = slices.Concat(belowLimit, atLimit, dead)
 // Verify checks that every row left by [Fill] keeps its meaning.
 // restore returns a new, migrated copy of the filled database.
 func Verify(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
+	verifyAll(t, d, restore, []sample{hookSkipped})
+}
+
+// Verify0022c50e is like [Verify], for a release that runs no dead hook after expired leases.
+func Verify0022c50e(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB) {
+	verifyAll(t, d, restore, dead)
+}
+
+func verifyAll(t *testing.T, d dialect.Dialect, restore func(*testing.T) *sql.DB, deadWithoutHook []sample) {
 	for name, verify := range map[string]func(*service){
-		"each message and hook commits once": func(s *service) { s.verifyFailures(); s.verifyEffects() },
+		"each message and hook commits once": func(s *service) { s.verifyFailures(); s.verifyEffects(deadWithoutHook) },
 		"expired leases add up":              (*service).verifyCounts,
 		"reports, outbox and erasures":       func(s *service) { s.verifyReports(); s.verifyOutbox(); s.verifyErased() },
 	} {
@@ -49,7 +58,7 @@ func (s *service) verifyFailures() {
 }
 
 // verifyEffects replays the dead messages twice. They fail after the first replay, and succeed after the second.
-func (s *service) verifyEffects() {
+func (s *service) verifyEffects(deadWithoutHook []sample) {
 	s.requireDead(dead)
 	s.purge()
 	s.run(samples, s.drain)
@@ -64,7 +73,7 @@ func (s *service) verifyEffects() {
 		s.run(samples, s.drain)
 	}
 	assert.ElementsMatch(s.t, contents(samples...), s.effects)
-	assert.ElementsMatch(s.t, append(contents(atLimit...), contents(hookSkipped)...), s.hooks)
+	assert.ElementsMatch(s.t, append(contents(atLimit...), contents(deadWithoutHook...)...), s.hooks)
 }
 
 func (s *service) verifyCounts() {
