@@ -19,8 +19,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 )
 
 func publishDead(outbox message.Publisher, topic string) middleware.DeadHook {
@@ -97,4 +99,18 @@ func TestB6_ShortenedScheduleOfAnInboxSubscriber(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestB6_ShortenedScheduleOfAThrottledHandler(t *testing.T) {
+	db, store, tables := strictTables(t)
+	require.NoError(t, migrate.Throttle(t.Context(), db, store.UnitOfWork().Dialect()))
+	b := newBench(t, tables, func(c *router.Config) { c.Accepted.MaxRetry = time.Minute })
+	subscriber, err := throttle.NewSubscriber(store, throttle.Config{Consumer: "h"})
+	require.NoError(t, err)
+	b.AddConsumerHandler("h", "in", subscriber, nothing)
+	stopped := b.start(t, t.Context())
+	require.NoError(t, b.Close())
+	require.NoError(t, stopped())
+	assert.True(t, b.log.Has("error", "event=retry_schedule_shortened", "setting=Config.Accepted.MaxRetry"), b.log)
+	assert.True(t, b.log.Has("info", "event=handler_plan", "backoff=[1s 2s 4s 8s]", "max_attempts=5"), b.log)
 }
