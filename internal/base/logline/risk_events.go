@@ -66,6 +66,7 @@ var RiskEvents = []string{
 	"recurring_definitions_unavailable",
 	"redis_consumer_group_missing",
 	"retry_pauses_ignored",
+	"retry_schedule_shortened",
 	"service_has_unprefixed_rows",
 	"shared_outbox_unfiltered",
 	"sns_message_exceeds_sqs_limits",
