@@ -20,6 +20,7 @@ type report struct {
 	pausedConsumers, pausedTopics pausesView
 	activity                      activityView
 	routers                       routersView
+	overruns                      overrunsView
 	rows                          []consumerRow // worst first
 }
 
@@ -28,6 +29,7 @@ type consumerRow struct {
 	standing
 	Process  summary.Process
 	Activity activityRow
+	Overruns number
 	pauses   int64
 	backlog  time.Duration // like Oldest, without the messages that a pause or limit holds
 
@@ -42,7 +44,7 @@ func (r consumerRow) Late() bool { return r.backlog > maxBacklog }
 
 // Quiet reports whether the row has no known messages and needs no attention.
 func (r consumerRow) Quiet() bool {
-	return r.Dead.N+r.Failing.N+r.Waiting.N+r.Scheduled.N+r.Running.N == 0 && !r.Process.Expired && !r.Process.TimingOut
+	return r.Dead.N+r.Failing.N+r.Waiting.N+r.Scheduled.N+r.Running.N+r.Overruns.N == 0 && !r.Process.Expired && !r.Process.TimingOut
 }
 
 // unpublished describes the outbox messages whose errors did not count as rejections.
@@ -83,6 +85,7 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	})
 	controls := aside(func() error {
 		r.pausedConsumers, r.pausedTopics, r.routers = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out), c.readRouters(ctx)
+		r.overruns = c.readOverruns(ctx)
 		return nil
 	})
 	r.sample, err = c.sample.now(ctx, c.pace.counts)
@@ -130,11 +133,15 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 	for name := range r.activity.byName {
 		all[name] = standing{Consumer: name}
 	}
+	for _, o := range r.overruns.list {
+		all[o.Consumer] = standing{Consumer: o.Consumer}
+	}
 	for _, s := range withPaused(r.sample.standings, r.pausedConsumers) {
 		all[s.Consumer] = s
 	}
 	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
 		row := consumerRow{standing: s, Process: processes[s.Consumer], Activity: r.activity.byName[s.Consumer], backlog: s.Oldest}
+		row.Overruns = r.overruns.count(s.Consumer)
 		if s.Consumer == "" {
 			row.pauses = int64(len(r.pausedTopics.List))
 		} else if r.pausedConsumers.Of(s.Consumer) != nil {
@@ -160,7 +167,7 @@ func worstFirst(a, b consumerRow) int {
 		if r.Late() {
 			late = int64(r.backlog)
 		}
-		return []int64{expired, r.Unpublished.N, timingOut, r.Dead.N, late, r.Failing.N, r.pauses}
+		return []int64{expired, r.Unpublished.N, r.Overruns.N, timingOut, r.Dead.N, late, r.Failing.N, r.pauses}
 	}
 	return slices.Compare(severity(b), severity(a))
 }

@@ -37,6 +37,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 func (r report) summary() []summary.Item {
 	items := []summary.Item{}
 	details := map[summary.Kind]string{summary.TimingOut: timeoutRemedy, summary.PublishFailing: msgstate.DisplayError(r.unpublished().cause)}
+	details[summary.LongRunning] = r.overruns.describe(r.rows)
 	add := func(kind summary.Kind, affected func(consumerRow) bool, describe func(totals) string) {
 		item, sum := summary.Item{Kind: kind}, totals{}
 		for _, row := range r.rows {
@@ -66,6 +67,9 @@ func (r report) summary() []summary.Item {
 	}
 	add(summary.PublishFailing, func(row consumerRow) bool { return row.Unpublished.N > 0 }, func(t totals) string {
 		return "Publishing is failing for at least " + t.unpublished.of("message")
+	})
+	add(summary.LongRunning, func(row consumerRow) bool { return row.Overruns.N > 0 }, func(t totals) string {
+		return t.overruns.of("message") + " running longer than HandleTimeout"
 	})
 	add(summary.TimingOut, func(row consumerRow) bool { return row.Process.TimingOut }, func(totals) string {
 		return "Deliveries keep timing out before their handler starts"
@@ -105,7 +109,7 @@ func (r report) omission() string {
 		sum.add(row)
 	}
 	switch {
-	case r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread:
+	case r.failuresUnread || r.routers.Unread || r.overruns.unread || r.pausedConsumers.Unread || r.pausedTopics.Unread:
 		return "This summary is incomplete, because a query failed or timed out"
 	case r.pausedConsumers.Missing || r.pausedTopics.Missing:
 		return "Pauses unknown: they need migration 3 and privileges on its tables"
@@ -113,6 +117,8 @@ func (r report) omission() string {
 		return "This summary is incomplete, because there are too many failed messages to count"
 	case r.routers.noReports:
 		return "Publish errors and timeouts unknown: they need migration 8 and privileges on its tables"
+	case r.overruns.missing && !r.routers.Missing: // the summary names only the first missing migration
+		return "Hung handlers unknown: they need migration 9 and privileges on its table"
 	}
 	return ""
 }
@@ -120,7 +126,7 @@ func (r report) omission() string {
 // totals aggregates the rows of one summary item.
 type totals struct {
 	rows, dead, retrying, pauses number
-	unpublished                  number
+	unpublished, overruns        number
 	oldest                       time.Duration
 	heartbeat                    time.Duration // the age of the latest heartbeat
 }
@@ -130,7 +136,7 @@ func (t *totals) add(row consumerRow) {
 		t.heartbeat = row.Process.Age
 	}
 	t.dead, t.retrying, t.oldest = t.dead.plus(row.Dead), t.retrying.plus(row.Failing), max(t.oldest, row.backlog)
-	t.unpublished = t.unpublished.plus(row.Unpublished.number)
+	t.unpublished, t.overruns = t.unpublished.plus(row.Unpublished.number), t.overruns.plus(row.Overruns)
 	t.pauses.N += row.pauses
 }
 

@@ -217,6 +217,8 @@ var known = map[string]contents{
 	"outbox_errors.sql": {mayLack: true, required: "record read sweep purge", optional: []string{"available"}},
 	// This file also needs claims that return lease_expired; see stored.sql.
 	"expiries.sql": {mayLack: true, required: "add read back_off errors sweep purge", optional: []string{"available"}},
+	// This file needs the table of migration 9.
+	"overruns.sql": {mayLack: true, required: "write read message_id lock_expired delete", optional: []string{"available"}},
 	// This file needs the tables of migrations/optional/throttle.sql.
 	"throttle_operator.sql": {mayLack: true, required: "available limited consumers_of_tenant clear_last_tenant delete_rate"},
 

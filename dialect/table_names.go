@@ -88,7 +88,7 @@ func isSuffix(s string) bool {
 // name. Such names are qualified with the schema, unlike index and constraint names.
 var ownTables = []string{
 	"_ids", "_numbers", "_pauses", "_activity", "_attempts", "_marks", "_schedules", "_recurring", "_routers", "_unclassified",
-	"_reports", "_errors", "_expiries", "_throttles", "_rates",
+	"_reports", "_errors", "_expiries", "_overruns", "_throttles", "_rates",
 }
 
 // Rewrite replaces the default table names in sql with the configured names, in double quotes.

@@ -189,7 +189,7 @@ func (f Finding) describe() string {
 	case StateRunning:
 		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
 		if f.Until.Before(f.Now) {
-			text = fmt.Sprintf("running in consumer %s, but its lease expired at %s; it will be delivered again", f.Consumer, clock(f.Until))
+			text = fmt.Sprintf("running in consumer %s, but its lease expired at %s; another delivery can start only if no handler's transaction is still open for it", f.Consumer, clock(f.Until))
 		}
 		if f.Attempts > 0 {
 			text += fmt.Sprintf("; failed %s: %s", times(f.Attempts), f.reason())

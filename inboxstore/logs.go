@@ -26,6 +26,12 @@ var (
 		Message: "Inbox subscription ended before everything was written back",
 		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages can be delivered again once their leases expire.",
 	}
+	logHandleTimeoutExceeded = logline.Error{
+		Event:   "handle_timeout_exceeded",
+		Message: "Stored message ran longer than HandleTimeout",
+		Detail:  "The handler may be hung. It occupies a worker, and keeps any transaction open, until it returns.",
+		Remedy:  "Give its remote calls the message's context and a timeout, or raise HandleTimeout. See docs/operations/runbook.md#a-handler-hangs.",
+	}
 	// Retries and replays need a handler for that topic on the subscriber from inboxstore.NewSubscriber.
 	//
 	// Strict: No effect, because failing a delivery would not make it safer.

@@ -3,6 +3,7 @@ package inboxstore
 import (
 	"context"
 	"crypto/rand"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
@@ -37,6 +38,7 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 		return nil, nil
 	}
 	now, heads, size := time.Now(), s.retries.queue.acceptedHeads(s.consumer), int64(0)
+	var free []*memoryRetry
 	for _, r := range s.retries.records.retriesOf(s.consumer) {
 		head, blocked := heads[r.orderingKey]
 		if blocked && head > 0 { // see and_in_order in stored.sql
@@ -49,6 +51,10 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 		if blocked || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(s.topic, r.topic) {
 			continue
 		}
+		free = append(free, r)
+	}
+	slices.SortStableFunc(free, func(a, b *memoryRetry) int { return a.due.Compare(b.due) })
+	for _, r := range free {
 		r.receipt, r.until = rand.Text(), now.Add(request.Lease)
 		r.claims++
 		e := r.envelope()
@@ -93,7 +99,11 @@ func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, 
 
 func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Release) (n int, _ error) {
 	for _, release := range releases {
-		n += s.change(release.Lease, func(r *memoryRetry) { r.receipt, r.due = "", time.Now().Add(release.Delay) })
+		n += s.change(release.Lease, func(r *memoryRetry) {
+			if r.receipt = ""; release.Delay > 0 {
+				r.due = time.Now().Add(release.Delay)
+			}
+		})
 	}
 	return n, nil
 }

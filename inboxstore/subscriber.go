@@ -148,8 +148,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 	}
 	var running sync.WaitGroup
 	paused := pausesOf(s.store, routerPauses)
+	watchdog := newWatchdog(s.store, cfg)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: cfg.HandleTimeout, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
+		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: cfg.HandleTimeout, watchdog: watchdog, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
 		d.expiries = d.source.backOffExpired(name, cfg)
 		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
 		settings := cfg.forwarder()
@@ -183,6 +184,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 		defer context.AfterFunc(s.closing, cancel)()
 		defer context.AfterFunc(interrupt, cancel)() // a wrapper may have detached ctx
 		running.Wait()
+		watchdog.runs.Wait()
 		stopAlarms()
 		close(out)
 	})
@@ -241,7 +243,10 @@ type SubscriberConfig struct {
 	// Defaults to 1 minute.
 	Lease time.Duration
 	// HandleTimeout limits one delivery of a message that Accept stored. When it expires, the
-	// message's context is canceled.
+	// message's context is canceled. A retry of a broker's message has a limit only if its subscriber
+	// cancels deliveries at an ack deadline: the longer of that deadline and HandleTimeout.
+	//
+	// Any stored message that runs longer than HandleTimeout is logged, and shown in the console.
 	//
 	// Defaults to 30 minutes. See docs/durable-inbox.md#timeouts-and-redelivery.
 	HandleTimeout time.Duration
@@ -316,9 +321,9 @@ func (c SubscriberConfig) validate() error {
 	return errors.Join(errs...)
 }
 
-// retryForwarder returns the settings for delivering from the retry queue, with no handler timeout and a
-// longer interval for its own polls. They can be rare because a timer wakes the subscriber for each
-// retry that this process schedules.
+// retryForwarder returns the settings for delivering from the retry queue. They have no timeout, because
+// [deliveries.deliver] sets the limit of each retry. Polls can be rare, because a timer wakes the
+// subscriber for each retry that this process schedules.
 func (c SubscriberConfig) retryForwarder() outboxstore.ForwarderConfig {
 	cfg := c.forwarder()
 	cfg.Poll = 3 * c.Poll

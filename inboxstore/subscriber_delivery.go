@@ -27,8 +27,9 @@ type deliveries struct {
 	consumer    string
 	queue       string // the consumer's own queue or its retry queue
 	source      *source
-	expiries    *expiries       // nil for a Memory
-	timeout     time.Duration   // SubscriberConfig.HandleTimeout, for accepted messages
+	expiries    *expiries     // nil for a Memory
+	timeout     time.Duration // SubscriberConfig.HandleTimeout
+	watchdog    *watchdog
 	ending      context.Context // canceled when the subscription ends
 	overdue     <-chan struct{} // closed when the router stops waiting for handlers
 	workerSlots chan struct{}   // limits the concurrent deliveries of both queues
@@ -61,7 +62,15 @@ var (
 func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
 	d.open.Add(1)
 	defer d.open.Done()
-	held, state := d.prepare(ctx, msg, row)
+	origin := rowformat.Decode(d.queue, msg)
+	limit := d.timeout // the forwarder applies it to accepted messages
+	var cancelRetry context.CancelFunc
+	if rowformat.IsRetryQueue(d.queue) && origin.AckDeadlineMillis > 0 {
+		limit = max(limit, time.Duration(origin.AckDeadlineMillis)*time.Millisecond)
+		ctx, cancelRetry = context.WithCancel(ctx)
+		defer cancelRetry()
+	}
+	held, state := d.prepare(ctx, msg, row, origin)
 	if held.retry && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)
 	}
@@ -92,10 +101,14 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
 		return err
 	}
+	run := &watchedRun{watchdog: d.watchdog, held: held}
 	if plan.StartsLate {
 		state.Stored.Start = sync.OnceValue(func() error {
 			err := d.start(ctx, held)
 			held.withdrawn.Store(errors.Is(err, errWithdrawn))
+			if err == nil {
+				run.start()
+			}
 			return err
 		})
 	} else if err := d.start(ctx, held); err != nil {
@@ -105,8 +118,12 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	// of the timeout or more, the handler does not get its full time, so a timeout counts as an
 	// interruption instead of a failure.
 	waited := time.Since(queued)
+	if cancelRetry != nil { // a retry's limit begins now
+		waited, state.Stored.Deadline = 0, time.Now().Add(limit)
+		defer time.AfterFunc(limit, cancelRetry).Stop()
+	}
 	state.Stored.TimedOut = func() bool {
-		prompt := waited+time.Duration(state.Stored.Waited.Load()) < d.timeout/10
+		prompt := waited+time.Duration(state.Stored.Waited.Load()) < limit/10
 		return prompt && ctx.Err() != nil && d.ending.Err() == nil
 	}
 	select {
@@ -116,7 +133,11 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	if !plan.StartsLate {
+		run.start()
+	}
 	acked := d.awaitAck(ctx, msg)
+	started := run.end()
 	defer d.firstAnswer.Do(func() { close(d.answered) })
 	switch {
 	case held.hasTransitioned():
@@ -129,14 +150,25 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case state.Pause.Nacked.Load():
 		return errPaused
 	case d.ending.Err() != nil:
+		held.interrupted.Store(started && (ctx.Err() != nil || d.isOverdue()))
 		return errEnding
 	}
 	return outboxstore.Rejected(errNacked)
 }
 
-// prepare restores msg to the form in which it was stored, and sets its delivery context.
-func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed) (*claim, *delivery.Delivery) {
-	e, origin := row.Envelope, rowformat.Decode(d.queue, msg)
+// isOverdue reports whether the router has stopped waiting for handlers.
+func (d *deliveries) isOverdue() bool {
+	select {
+	case <-d.overdue:
+		return true
+	default:
+		return false
+	}
+}
+
+// prepare sets the delivery context of a decoded message.
+func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed, origin rowformat.Origin) (*claim, *delivery.Delivery) {
+	e := row.Envelope
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
 	held := &claim{
 		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",

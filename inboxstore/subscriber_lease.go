@@ -22,6 +22,7 @@ type claim struct {
 	state          *delivery.Delivery
 	stored         delivery.Stored // state.Stored
 	withdrawn      atomic.Bool     // the lease was lost before a late start
+	interrupted    atomic.Bool     // a shutdown has canceled the running handler
 	obsolete       atomic.Bool     // see [claim.isObsolete]
 	retry          bool            // the row is in the retry queue
 	ordered        bool            // the row has an ordering key
@@ -38,6 +39,8 @@ type claim struct {
 	settled bool      // the outcome is stored, so the subscriber has nothing to write
 	moved   bool      // Postpone or Bury has committed
 	until   time.Time // the lease lasts at least until this time, by the local clock
+
+	notRenewed chan struct{} // guarded by mu; nil until a leased handler runs
 }
 
 // String identifies the row. It never includes the lease token.

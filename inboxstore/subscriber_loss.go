@@ -33,6 +33,34 @@ func (s *source) noteRenewal(leases []outboxstore.Lease, until time.Time, err er
 	}
 }
 
+// signalNotRenewed notifies the leased handlers of the leases that err lists as lost.
+func (s *source) signalNotRenewed(err error) {
+	var lost *outboxstore.LeaseLostError
+	if !errors.As(err, &lost) {
+		return
+	}
+	for _, l := range lost.Lost {
+		if c := s.claim(l); c != nil {
+			c.mu.Lock()
+			select {
+			case c.notRenewed <- struct{}{}:
+			default:
+			}
+			c.mu.Unlock()
+		}
+	}
+}
+
+// NotRenewed implements [delivery.Starter].
+func (c *claim) NotRenewed() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.notRenewed == nil {
+		c.notRenewed = make(chan struct{}, 1)
+	}
+	return c.notRenewed
+}
+
 func (c *claim) extend(until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

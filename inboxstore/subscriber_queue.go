@@ -99,10 +99,18 @@ func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep 
 }
 
 // Release is like [outboxstore.Store.Release], but skips messages that are already stored as
-// processed, retrying or dead.
+// processed, retrying or dead. A message that a shutdown has interrupted becomes due now. Otherwise it
+// would stay the oldest, and could hang again before any other message runs.
 func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
 	return writeBack(ctx, s, releases, func(r outboxstore.Release) outboxstore.Lease { return r.Lease },
-		func(left []outboxstore.Release) (int, error) { return s.Source.Release(ctx, left) })
+		func(left []outboxstore.Release) (int, error) {
+			for i, r := range left {
+				if c := s.claim(r.Lease); c != nil && c.interrupted.Load() {
+					left[i].Delay = max(r.Delay, time.Microsecond) // a delay of 0 keeps the due time
+				}
+			}
+			return s.Source.Release(ctx, left)
+		})
 }
 
 // Reject is like [outboxstore.Store.Reject], but skips messages that are already stored as
@@ -144,7 +152,9 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 		fences, renew := c.renewalState()
 		return renew && fences == before[l] && !c.isStoringFailure()
 	})
-	return n, s.withoutObsolete(ctx, err)
+	err = s.withoutObsolete(ctx, err)
+	s.signalNotRenewed(err)
+	return n, err
 }
 
 // lostOf filters an *outboxstore.LeaseLostError down to the leases for which lost returns true, and

@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
 // errRenewalOutage accompanies an [inbox.ErrLeaseLost] that says nothing about the message.
@@ -18,7 +19,9 @@ var errRenewalOutage = errors.New("the database was unavailable")
 // renew extends the lease every quarter of its duration, until stop is called or ctx is canceled.
 // It calls lose if the handler must stop.
 func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop func()) {
-	if h.key.Claim != nil {
+	if claim, ok := h.key.Claim.(delivery.Starter); ok {
+		return h.watchClaim(ctx, claim, lose)
+	} else if h.key.Claim != nil {
 		return func() {}
 	}
 	renewing, cancel := context.WithCancel(ctx) // does not interrupt a statement, which would close its connection
@@ -49,6 +52,32 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 	return func() {
 		cancel()
 		beating.Wait()
+	}
+}
+
+// watchClaim is renew for a lease that the inbox subscriber renews. It calls lose only if the store
+// confirms the loss.
+func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose context.CancelCauseFunc) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	notRenewed := claim.NotRenewed()
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-notRenewed:
+			}
+			// After an error, the next renewal causes another check.
+			if outcome, err := claim.Start(connpool.ForLease(ctx, h.d)); err == nil && outcome != inbox.Fresh && ctx.Err() == nil {
+				lose(inbox.ErrLeaseLost)
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		watching.Wait()
 	}
 }
 

@@ -20,8 +20,9 @@
 //  7. Adds outbox_messages_unclassified, which counts unclassified publish errors separately.
 //  8. Adds inbox_schema_reports and outbox_messages_errors, from which the console reads incidents,
 //     and inbox_stored_expiries, which counts expired leases.
+//  9. Adds inbox_stored_overruns, from which the console reads the messages that exceed HandleTimeout.
 //
-// The tables of migrations 3, 4 and 6 to 8 start empty, and are optional. A service that lacks them, or
+// The tables of migrations 3, 4 and 6 to 9 start empty, and are optional. A service that lacks them, or
 // lacks privileges on them, runs without their features and gains them without a restart. With custom
 // table names, each of these names starts with the configured name instead.
 //
@@ -59,7 +60,7 @@ import (
 // A table is large above 8 MB on PostgreSQL, or 10,000 rows on MySQL and SQLite. Call
 // [BuildIndexes] afterward.
 //
-// If the role may not create tables, Up stops before migration 3, 4, 6, 7 or 8, whose tables are optional.
+// If the role may not create tables, Up stops before migration 3, 4 or 6 to 9, whose tables are optional.
 // [Version] then returns the last applied migration.
 //
 // If Up fails on an unsupported engine, such as CockroachDB, the error names that engine.

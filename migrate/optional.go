@@ -14,7 +14,7 @@ import (
 // those tables.
 var controlFiles = []string{
 	"00003_operator_control.sql", "00004_recurring_definitions.sql", "00006_router_heartbeats.sql", "00007_unclassified_errors.sql",
-	"00008_incident_reports.sql",
+	"00008_incident_reports.sql", "00009_overruns.sql",
 }
 
 // lacksPrivilegeForControl reports whether err means that the role may not apply [controlFiles].

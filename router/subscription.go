@@ -249,6 +249,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		if s.plan.transport.CannotRequeue() {
 			p.Discards = s.expectsRedelivery
 		}
+		p.AckDeadline = s.plan.transport.TimeLimit(msg.Context())
 		s.limitToAckDeadline(msg)
 	}
 	if msg.Context().Value(subscribeKey{}) != s.request {

@@ -15,6 +15,7 @@
 //  3. A message's delivered ID and parts in that header. Stripped rows, "reused-" rows, the markers of
 //     splitting consumers, claims that have not started, and nil payloads.
 //  4. "reused-" IDs that can be found by the original ID, and a stripped row for every erased message.
+//  5. The ack deadline of the first delivery in the delivery header.
 //
 // Other packages define these stored values:
 //
@@ -173,6 +174,9 @@ type Origin struct {
 	// SecondPayload is set if the message has a separate row because another payload was stored under its
 	// ID. Unlike a comparison of the payloads, it survives a restart and an edit.
 	SecondPayload bool `json:"second_payload,omitempty"`
+	// AckDeadlineMillis is set if the broker's subscriber cancels deliveries at an ack deadline. The
+	// message's retries then have a time limit too.
+	AckDeadlineMillis int64 `json:"ack_deadline_ms,omitempty"`
 }
 
 // AddedMetadata returns the metadata entries that subscriber decorators added to a message, encoded

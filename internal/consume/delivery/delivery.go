@@ -98,6 +98,8 @@ type Pipeline struct {
 	// CancelsAtDeadline is set if the subscriber signals an overdue ack by canceling the message's
 	// context, instead of giving that context a deadline.
 	CancelsAtDeadline bool
+	// AckDeadline is the time after which the broker's subscriber cancels the delivery, or 0 if it does not.
+	AckDeadline time.Duration
 	// Discards, if set, reports whether a nack after the given error would discard a message that the
 	// broker should redeliver.
 	Discards func(error) bool

@@ -21,7 +21,7 @@ type Stored struct {
 	Claim inbox.Claim
 	// Retry is set if the row is in the retry queue, or the inbox has delivered it before.
 	Retry bool
-	// TimedOut reports whether the delivery has exceeded the subscriber's HandleTimeout.
+	// TimedOut reports whether the delivery has exceeded its Deadline.
 	TimedOut func() bool
 	// OnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
 	// Its first call can query the database.
@@ -39,7 +39,7 @@ type Stored struct {
 	Start func() error
 	// Waited is how long the delivery has waited for the handler's in-flight limit, as a time.Duration.
 	Waited atomic.Int64
-	// Deadline is when HandleTimeout cancels the delivery, or zero if it does not apply.
+	// Deadline is when the subscriber cancels the delivery, or zero if the delivery has no time limit.
 	Deadline time.Time
 	// Unreadable is set if the row holds a message that the broker's marshaler still cannot decode.
 	Unreadable error
@@ -74,6 +74,9 @@ type Starter interface {
 	// [inbox.Fresh], the lease is current, and it is too late to cancel the message. The outcome is
 	// [inbox.Duplicate] if the message is canceled, erased or processed.
 	Start(ctx context.Context) (inbox.Outcome, error)
+	// NotRenewed receives a value when a renewal has skipped the row. The lease is then lost, or the row is
+	// only locked. Another call of Start tells which.
+	NotRenewed() <-chan struct{}
 }
 
 // MinExpiredLeases is the lowest number of expired leases that makes a message dead. A crash also ends

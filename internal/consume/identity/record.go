@@ -53,6 +53,7 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	}
 	r := Record{resolver: v, Delivery: d, Changes: changes.(*Changes), Topic: message.SubscribeTopicFromCtx(msg.Context())}
 	r.Details.UUID, r.Details.Broker, r.Details.Undecorated = d.Original.UUID, true, d.Undecorated
+	r.Details.AckDeadlineMillis = d.AckDeadline.Milliseconds()
 	entry := inbox.Key{Consumer: consumer}
 	switch stored := d.Stored; {
 	case stored == nil:

@@ -122,6 +122,19 @@ func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
 	return introspect.Partition(ctx)
 }
 
+// TimeLimit returns the ack deadline if the subscriber cancels ctx, the context of a new delivery, at that
+// deadline. Otherwise it returns 0, even if the broker redelivers the message after AckDeadline.
+func (t *Traits) TimeLimit(ctx context.Context) time.Duration {
+	limit := max(t.AckDeadline, time.Millisecond) // the setting can be unknown
+	if deadline, limited := ctx.Deadline(); limited {
+		return max(limit, time.Until(deadline))
+	}
+	if t.CancelsAtDeadline {
+		return limit
+	}
+	return 0
+}
+
 // NackRemoves reports whether a plain nack can remove a message from its queue.
 func (t *Traits) NackRemoves() bool { return t.DeadLetters || t.WrapsDeadLetters || t.Discards }
 

@@ -16,3 +16,10 @@ var logHeartbeatFailed = logline.Info{
 	Detail:  "Messages are not affected, and the write is retried. This line is logged only once.",
 	Remedy:  "Check the database and the connection pool if the console shows no live process.",
 }
+
+var logOverrunNotSaved = logline.Info{
+	Event:   "overrun_not_saved",
+	Message: "WARNING: long-running message could not be reported",
+	Detail:  "The summary may omit a message that has exceeded HandleTimeout. The write is retried. This line is logged once per subscription.",
+	Remedy:  "Check the database. On SQLite, the handler's transaction blocks this write.",
+}

@@ -18,6 +18,7 @@ type Kind string
 //   - NoLiveProcess: all heartbeats of a consumer, of the outbox's forwarders or of a router without
 //     consumers have expired.
 //   - PublishFailing: messages of an unpaused topic fail with errors that do not count as rejections.
+//   - LongRunning: stored messages are still running after HandleTimeout.
 //   - TimingOut: deliveries of a consumer keep timing out before their handler starts.
 //   - OldBacklog: a pending message that no pause or limit holds has been due for over a minute.
 //   - Throttled: an unpaused consumer has pending messages, and reached a limit in the last 30 seconds.
@@ -27,6 +28,7 @@ type Kind string
 const (
 	NoLiveProcess  Kind = "no_live_process"
 	PublishFailing Kind = "publish_failing"
+	LongRunning    Kind = "long_running"
 	TimingOut      Kind = "timing_out"
 	Dead           Kind = "dead"
 	OldBacklog     Kind = "old_backlog"
@@ -45,7 +47,7 @@ type Item struct {
 	Consumers []string `json:"consumers,omitempty"` // worst first
 	Outbox    bool     `json:"outbox,omitempty"`
 	Routers   []string `json:"routers,omitempty"`
-	Detail    string   `json:"detail,omitempty"` // the cause or the usual remedy
+	Detail    string   `json:"detail,omitempty"` // the cause, the messages or the usual remedy
 	Limit     string   `json:"limit,omitempty"`  // only for Throttled
 }
 

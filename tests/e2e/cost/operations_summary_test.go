@@ -18,7 +18,7 @@ var summaryChecks = []operation{
 	}},
 }
 
-// summaryOperations need migration 8.
+// summaryOperations need migrations 8 and 9.
 var summaryOperations = []operation{
 	{"summary: report", func(ctx context.Context, f *fixture) { // the routers limit the size of this table
 		if f.reverted {
@@ -30,6 +30,15 @@ var summaryOperations = []operation{
 		f.statement(ctx, "heartbeat.sql delete", id)
 		f.statement(ctx, "reports.sql lock_orphans", 1)
 		f.statement(ctx, "reports.sql delete", id)
+	}},
+	{"summary: overruns", func(ctx context.Context, f *fixture) { // the subscribers limit the size of this table
+		if f.reverted {
+			return
+		}
+		table, id := activity.NewOverruns(f.work), f.id()
+		check(table.Write(ctx, id, activity.Overrun{Consumer: "billing", Seq: 1, Running: time.Hour}, true))
+		must(table.MessageID(ctx, must(table.Read(ctx))[0].Seq))
+		f.statement(ctx, "overruns.sql delete", id)
 	}},
 	{"summary: publish errors", func(ctx context.Context, f *fixture) {
 		if f.reverted {

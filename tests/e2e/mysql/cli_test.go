@@ -60,7 +60,7 @@ func TestA14_CommandLine(t *testing.T) {
 	}
 	failed(dsn, "schema version")
 	ok(dsn, "migrate", "up")
-	require.Contains(t, ok(dsn, "migrate", "up"), "All migrations are applied (latest: 8)")
+	require.Contains(t, ok(dsn, "migrate", "up"), "All migrations are applied (latest: 9)")
 	require.NotContains(t, ok(dsn, "check"), "WARN")
 	ok(dsn+"?sql_safe_updates=1", "check")
 	require.Regexp(t, `WARN +character set\n.*character_set_connection is utf8.*\n.*charset=utf8mb4`, ok(dsn+"?collation_connection=utf8_unicode_ci", "check"))

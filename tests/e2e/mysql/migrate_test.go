@@ -72,7 +72,7 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 		}
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
-		require.EqualValues(t, 8, version)
+		require.EqualValues(t, 9, version)
 		require.True(t, indexed(t, db, d))
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
 		require.False(t, indexed(t, db, d))

@@ -12,13 +12,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// controlTables returns the tables of migrations 3, 4 and 6 to 8, which a service can run without.
+// controlTables returns the tables of migrations 3, 4 and 6 to 9, which a service can run without.
 func controlTables(names dialect.Names) []probedTable {
 	return []probedTable{
 		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
 		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
 		{names.Outbox + "_recurring", "name"}, {names.Version + "_routers", "id"}, {names.Outbox + "_unclassified", "seq"},
 		{names.Version + "_reports", "id"}, {names.Outbox + "_errors", "seq"}, {names.Stored + "_expiries", "seq"},
+		{names.Stored + "_overruns", "id"},
 	}
 }
 
@@ -35,6 +36,7 @@ func minorTables(names dialect.Names) map[string]minorTable {
 		names.Version + "_reports":     {8, "the console and stats cannot show stopped forwarders, or deliveries that time out before their handler"},
 		names.Stored + "_expiries":     {8, "a stored message that crashes its process is redelivered indefinitely"},
 		names.Outbox + "_errors":       {8, "the console, stats and failures omit publish errors that are not rejections"},
+		names.Stored + "_overruns":     {9, "the console and stats cannot show messages that run longer than HandleTimeout"},
 	}
 }
 

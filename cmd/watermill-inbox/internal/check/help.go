@@ -23,7 +23,7 @@ These checks report warnings, which do not affect the exit code. However, the ex
 query for "durability", "access" or "index" returns an error.
 
   - "engine": The server is CockroachDB, YugabyteDB, TiDB or Vitess, which are not supported.
-  - "operator controls": Migration 3, 4, 6, 7 or 8 is not applied, or the role lacks a privilege on
+  - "operator controls": Migration 3, 4 or 6 to 9 is not applied, or the role lacks a privilege on
     their tables. The remedy lists the GRANT statements.
   - "throttling": The tables of "migrate throttle" exist, but the role lacks a privilege on them.
   - "durability": A crash can lose committed transactions.

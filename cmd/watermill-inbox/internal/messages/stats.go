@@ -78,6 +78,8 @@ The command uses no cache. In JSON output, each line of the summary has one of t
   - no_live_process: All heartbeats of a consumer, of the forwarders or of a router without consumers
     have expired.
   - publish_failing: Outbox messages fail with errors that do not count as rejections.
+  - long_running: Stored messages are still running after HandleTimeout. The field detail names the
+    three longest runs.
   - timing_out: Three or more deliveries timed out before their handler, the last within 30 seconds.
   - dead, retrying, paused: There are such messages, or pauses.
   - old_backlog: A pending message that no pause holds has been due for over a minute, and its

@@ -38,7 +38,7 @@ schema named by --schema must already exist.
 An index build on a large table waits for open transactions, such as a backup. With --skip-indexes,
 the command leaves those builds to a later "migrate up". Services can run without the indexes.
 
-If the role may not create tables, the command stops before migration 3, 4, 6, 7 or 8 with a warning, because
+If the role may not create tables, the command stops before migration 3, 4 or 6 to 9 with a warning, because
 services can run without the later migrations. The exit code is then 0, and the owner of the tables
 must apply them. The exit code is 1 if the resulting schema is incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -66,6 +66,9 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 				} else if err == nil && version == heartbeatMigration+1 {
 					app.Notef("WARNING: migration 8 was skipped, because this role may not create tables. Services run without it, but a crash loop does not end, and the summary " +
 						"omits stopped forwarders, timeouts and some publish errors. The owner of the tables must run: watermill-inbox migrate up")
+				} else if err == nil && version == heartbeatMigration+2 {
+					app.Notef("WARNING: migration 9 was skipped, because this role may not create tables. Services run without it, but the summary " +
+						"omits hung handlers. The owner of the tables must run: watermill-inbox migrate up")
 				}
 				if !skipIndexes {
 					if err := buildIndexes(ctx, app, db); err != nil {

@@ -1,0 +1,35 @@
+-- Statements for the deliveries that are still running after HandleTimeout, for PostgreSQL. They need
+-- migration 9. The subscribers keep the table small. Durations are in microseconds.
+
+-- name: available
+SELECT {readable inbox_stored_overruns};
+
+-- Arguments: $1 ID of the delivery, $2 consumer, $3 sequence number of the message, $4 running time.
+-- name: write
+INSERT INTO inbox_stored_overruns (id, consumer, seq, started_at, seen_at)
+SELECT $1::text, $2::text, $3::bigint, {ago $4}, statement_timestamp() WHERE {beside_inbox}
+ON CONFLICT (id) DO UPDATE SET seen_at = excluded.seen_at;
+
+-- Returns up to $2 messages that were seen within $1, longest run first: consumer, sequence number and running time.
+-- name: read
+SELECT consumer, seq, (extract(epoch FROM statement_timestamp() - min(started_at)) * 1000000)::bigint
+FROM inbox_stored_overruns WHERE seen_at >= {ago $1} AND {beside_inbox}
+GROUP BY consumer, seq ORDER BY min(started_at), seq LIMIT $2::int;
+
+-- name: message_id
+SELECT message_id FROM inbox_stored WHERE seq = $1::bigint;
+
+-- Locks and returns the IDs of up to $2 deliveries that were not seen within $1. It does not wait for a lock.
+-- name: lock_expired
+SELECT id FROM inbox_stored_overruns WHERE seen_at < {ago $1} LIMIT $2::int FOR UPDATE SKIP LOCKED;
+
+-- name: delete
+DELETE FROM inbox_stored_overruns WHERE id = $1::text;
+
+-- part: ago
+(statement_timestamp() - {1}::bigint * interval '1 microsecond')
+
+-- Whether both tables are in one schema. Otherwise search_path has found the table of another inbox.
+-- part: beside_inbox
+(SELECT count(*) = 2 AND count(DISTINCT relnamespace) = 1 FROM pg_catalog.pg_class
+ WHERE oid IN (to_regclass('inbox_stored'), to_regclass('inbox_stored_overruns')))

@@ -1,0 +1,90 @@
+package inboxstore
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+)
+
+// watchdog reports a subscription's messages that run longer than HandleTimeout. Their rows cannot show
+// that: a retry keeps renewing its lease, and a handler's transaction hides its changes.
+type watchdog struct {
+	timeout time.Duration
+	logger  watermill.LoggerAdapter
+	table   *activity.Overruns // nil for a Memory
+	runs    sync.WaitGroup     // counts the timers and their reports
+}
+
+func newWatchdog(store *components, cfg SubscriberConfig) *watchdog {
+	w := &watchdog{timeout: cfg.HandleTimeout, logger: cfg.Logger}
+	if queue, ok := store.queue.(*sqlQueue); ok {
+		w.table = activity.NewOverruns(queue.db.Work())
+	}
+	return w
+}
+
+// watchedRun measures one delivery. It omits the wait for a worker or an in-flight limit, so that the
+// messages behind a hung handler are not reported.
+type watchedRun struct {
+	*watchdog
+	held *claim
+
+	mu        sync.Mutex
+	timer     *time.Timer
+	ended     bool
+	endReport context.CancelFunc
+}
+
+func (r *watchedRun) start() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.ended {
+		r.runs.Add(1)
+		r.timer = time.AfterFunc(r.timeout, r.report)
+	}
+}
+
+// end stops the timer or the report, and reports whether the run had started.
+func (r *watchedRun) end() (started bool) {
+	r.mu.Lock()
+	r.ended = true
+	timer, endReport := r.timer, r.endReport
+	r.mu.Unlock()
+	switch {
+	case timer == nil:
+		return false
+	case endReport != nil:
+		endReport()
+	case timer.Stop():
+		defer r.runs.Done()
+		if r.held.stored.TimedOut() { // the delivery's own timer has started earlier
+			r.log()
+		}
+	}
+	return true
+}
+
+// report logs the message, and records it for other processes until the run ends.
+func (r *watchedRun) report() {
+	defer r.runs.Done()
+	r.log()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	r.mu.Lock()
+	ended := r.ended
+	r.endReport = cancel
+	r.mu.Unlock()
+	if !ended && r.table != nil {
+		r.table.Report(ctx, activity.Overrun{Consumer: r.held.key.Consumer, Seq: r.held.lease.Seq, Running: r.timeout}, r.logger)
+	}
+}
+
+func (r *watchedRun) log() {
+	logHandleTimeoutExceeded.Log(r.logger, fmt.Errorf("the delivery did not finish within %s", r.timeout),
+		watermill.LogFields{"consumer": r.held.key.Consumer, "message_uuid": r.held.key.MessageID, "seq": r.held.lease.Seq})
+}

@@ -1,0 +1,101 @@
+package activity
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	// firstOverrunWrite spares the write for a handler that returns when its context is canceled.
+	firstOverrunWrite = time.Second
+
+	// OverrunsRead limits a read to the longest runs.
+	OverrunsRead = 1000
+)
+
+// An Overrun is a delivery of a stored message that is still running after HandleTimeout.
+type Overrun struct {
+	Consumer string
+	Seq      int64 // the message's row; the table has no message IDs, so erasures need not change it
+	Running  time.Duration
+}
+
+// Overruns stores the overruns of all processes. It needs migration 9. It is independent of the
+// heartbeats, because an inbox subscriber can run without package router.
+type Overruns struct {
+	feature *optional.Feature
+	warn    sync.Once
+}
+
+// NewOverruns returns the table in the database of work. It does not query the database.
+func NewOverruns(work *uow.UnitOfWork) *Overruns {
+	return &Overruns{feature: optional.New(work, "overruns.sql")}
+}
+
+// Report keeps o in the table until ctx is canceled. After a crash, the row expires like a heartbeat.
+func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
+	id, began, sent := rand.Text(), time.Now().Add(-o.Running), false
+	ctx = connpool.ForLease(ctx, period) // hung handlers may hold all connections
+	for wait := firstOverrunWrite; timeutil.Sleep(ctx, wait); wait = period {
+		current, first := Overrun{o.Consumer, o.Seq, time.Since(began)}, !sent
+		err := withDeadline(ctx, period, func(ctx context.Context) error { return t.Write(ctx, id, current, first) })
+		if errors.Is(err, errors.ErrUnsupported) {
+			continue
+		}
+		if sent = true; err != nil && ctx.Err() == nil {
+			t.warn.Do(func() {
+				logOverrunNotSaved.Log(logger, watermill.LogFields{"consumer": o.Consumer, "err": err.Error()})
+			})
+		}
+	}
+	if sent { // after an error, the row expires
+		_ = withDeadline(context.WithoutCancel(ctx), StopTimeout, func(ctx context.Context) error {
+			return t.feature.Exec(ctx, "delete", []any{id}, uow.At(sql.LevelReadCommitted))
+		})
+	}
+}
+
+// Write stores or renews the overrun id. If prune is true, it also deletes some expired rows.
+func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) error {
+	return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		if _, err := tx.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil || !prune {
+			return err
+		}
+		ids, err := sqlrun.All(ctx, tx.Runner, "lock_expired", []any{Expiry.Microseconds(), pruneChunk}, sqlrun.Column[string])
+		for i := 0; err == nil && i < len(ids); i++ {
+			_, err = tx.Exec(ctx, "delete", ids[i])
+		}
+		return err
+	}, uow.At(sql.LevelReadCommitted))
+}
+
+// Read returns the current overruns, longest first. A message that runs in several processes appears once.
+func (t *Overruns) Read(ctx context.Context) ([]Overrun, error) {
+	return optional.Peek(ctx, t.feature, "read", []any{Expiry.Microseconds(), OverrunsRead}, func(scan sqlrun.Scan) (o Overrun, err error) {
+		var running int64
+		err = scan(&o.Consumer, &o.Seq, &running)
+		o.Running = time.Duration(running) * time.Microsecond
+		return o, err
+	})
+}
+
+// MessageID returns the ID of the stored message seq, or "" if its row is deleted.
+func (t *Overruns) MessageID(ctx context.Context, seq int64) (string, error) {
+	ids, err := optional.Query(ctx, t.feature, "message_id", []any{seq}, sqlrun.Column[string])
+	if len(ids) == 0 {
+		return "", err
+	}
+	return ids[0], nil
+}
