@@ -14,11 +14,14 @@ import (
 // namedOverruns is the number of messages that the summary names.
 const namedOverruns = 3
 
+// overrunsRecheck is how long a missing table is remembered, because checking takes statements.
+const overrunsRecheck = time.Minute
+
 // overrunsView holds the messages that are still running after HandleTimeout, longest run first.
 type overrunsView struct {
-	list            []activity.Overrun
-	ids             map[int64]string // by row, for the longest runs of each consumer
-	missing, unread bool             // the table is unavailable; a query failed or timed out
+	list    []activity.Overrun
+	ids     map[int64]string // by row, for the longest runs of each consumer
+	missing bool             // the table is unavailable
 }
 
 func (v overrunsView) count(consumer string) (n number) {
@@ -46,60 +49,33 @@ func (v overrunsView) describe(rows []consumerRow) string {
 	return strings.Join(names, ", ")
 }
 
-// overrunsCache holds the last result. It expires after freshFor.
-type overrunsCache struct {
-	reading chan struct{} // a semaphore that guards the other fields
-	table   *activity.Overruns
-	view    overrunsView
-	expires time.Time
-}
-
-// readOverruns returns the overruns. The overview is shown even if they cannot be read.
-func (c *console) readOverruns(ctx context.Context) overrunsView {
-	if c.in == nil {
-		return overrunsView{}
-	}
-	cache := c.sample.overruns
-	select {
-	case cache.reading <- struct{}{}:
-		defer func() { <-cache.reading }()
-	case <-ctx.Done():
-		return overrunsView{unread: true}
-	}
-	if time.Now().Before(cache.expires) {
-		return cache.view
-	}
-	if cache.table == nil {
-		cache.table = activity.NewOverruns(c.in.work)
-	}
-	switch view, err := cache.query(ctx); {
-	case errors.Is(err, errors.ErrUnsupported):
-		cache.view, cache.expires = overrunsView{missing: true}, time.Now().Add(c.pace.details)
-	case err != nil:
-		if ctx.Err() == nil {
-			logReadFailed.Log(c.cfg.Logger, err, nil)
+// readWithOverruns returns the heartbeats and the overruns, in one round trip unless a new message must be named.
+func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbeat, overrunsView, error) {
+	if c.overruns != nil && time.Since(c.overrunsMissing) > overrunsRecheck {
+		switch heartbeats, list, err := c.overruns.Read(ctx); {
+		case err == nil:
+			return heartbeats, overrunsView{list: list, ids: c.messageIDs(ctx, list)}, nil
+		case !errors.Is(err, errors.ErrUnsupported):
+			return nil, overrunsView{}, err
 		}
-		return overrunsView{unread: true}
-	default:
-		cache.view, cache.expires = view, time.Now().Add(freshFor)
+		c.overrunsMissing = time.Now()
 	}
-	return cache.view
+	heartbeats, err := c.table.ReadWithReports(ctx)
+	return heartbeats, overrunsView{missing: c.overruns != nil}, err
 }
 
-// query reads the table, and the message IDs that the previous result lacks.
-func (c *overrunsCache) query(ctx context.Context) (overrunsView, error) {
-	list, err := c.table.Read(ctx)
-	view, named := overrunsView{list: list, ids: map[int64]string{}}, map[string]int{}
-	for i := 0; err == nil && i < len(list); i++ {
-		o := list[i]
+// messageIDs returns the IDs of each consumer's longest runs. After an error, a message has only its number.
+func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) map[int64]string {
+	ids, named := map[int64]string{}, map[string]int{}
+	for _, o := range list {
 		if named[o.Consumer]++; named[o.Consumer] > namedOverruns {
 			continue
 		}
-		id, known := c.view.ids[o.Seq]
-		if !known {
-			id, err = c.table.MessageID(ctx, o.Seq)
+		if id, known := c.view.overruns.ids[o.Seq]; known {
+			ids[o.Seq] = id
+		} else if id, err := c.overruns.MessageID(ctx, o.Seq); err == nil {
+			ids[o.Seq] = id
 		}
-		view.ids[o.Seq] = id
 	}
-	return view, err
+	return ids
 }

@@ -20,7 +20,6 @@ type report struct {
 	pausedConsumers, pausedTopics pausesView
 	activity                      activityView
 	routers                       routersView
-	overruns                      overrunsView
 	rows                          []consumerRow // worst first
 }
 
@@ -85,7 +84,6 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	})
 	controls := aside(func() error {
 		r.pausedConsumers, r.pausedTopics, r.routers = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out), c.readRouters(ctx)
-		r.overruns = c.readOverruns(ctx)
 		return nil
 	})
 	r.sample, err = c.sample.now(ctx, c.pace.counts)
@@ -133,7 +131,7 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 	for name := range r.activity.byName {
 		all[name] = standing{Consumer: name}
 	}
-	for _, o := range r.overruns.list {
+	for _, o := range r.routers.overruns.list {
 		all[o.Consumer] = standing{Consumer: o.Consumer}
 	}
 	for _, s := range withPaused(r.sample.standings, r.pausedConsumers) {
@@ -141,7 +139,7 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 	}
 	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
 		row := consumerRow{standing: s, Process: processes[s.Consumer], Activity: r.activity.byName[s.Consumer], backlog: s.Oldest}
-		row.Overruns = r.overruns.count(s.Consumer)
+		row.Overruns = r.routers.overruns.count(s.Consumer)
 		if s.Consumer == "" {
 			row.pauses = int64(len(r.pausedTopics.List))
 		} else if r.pausedConsumers.Of(s.Consumer) != nil {

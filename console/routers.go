@@ -13,6 +13,7 @@ import (
 // routersView holds the heartbeats of the routers, newest first.
 type routersView struct {
 	list            []activity.Heartbeat
+	overruns        overrunsView
 	readAt          time.Time
 	Missing, Unread bool // the table is unavailable; the query failed or timed out
 	noReports       bool // the tables of migration 8 are unavailable
@@ -51,9 +52,12 @@ type routersCache struct {
 	table   *activity.Routers
 	view    routersView
 	expires time.Time
+
+	overruns        *activity.Overruns // nil without an inbox
+	overrunsMissing time.Time          // when that table was last unavailable
 }
 
-// readRouters returns the heartbeats. The overview is shown even if they cannot be read.
+// readRouters returns the heartbeats and the overruns. The overview is shown even if they cannot be read.
 func (c *console) readRouters(ctx context.Context) routersView {
 	cache := c.sample.routers
 	select {
@@ -67,8 +71,11 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	}
 	if cache.table == nil {
 		cache.table = activity.NewRouters(cmp.Or(c.in, c.out).work)
+		if c.in != nil {
+			cache.overruns = activity.NewOverruns(c.in.work)
+		}
 	}
-	switch list, err := cache.table.ReadWithReports(ctx); {
+	switch list, overruns, err := cache.readWithOverruns(ctx); {
 	case errors.Is(err, errors.ErrUnsupported):
 		cache.view, cache.expires = routersView{Missing: true}, time.Now().Add(c.pace.details)
 	case err != nil:
@@ -78,7 +85,7 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		return routersView{Unread: true}
 	default:
 		list, _ = activity.SplitObsolete(list)
-		cache.view, cache.expires = routersView{list: list, noReports: cache.table.LacksReports(), readAt: time.Now()}, time.Now().Add(freshFor)
+		cache.view, cache.expires = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}, time.Now().Add(freshFor)
 	}
 	return cache.view
 }

@@ -47,7 +47,6 @@ type sampler struct {
 
 	activity *activityCache
 	routers  *routersCache
-	overruns *overrunsCache
 
 	looking, grouping chan struct{} // semaphores that allow one read of each kind at a time
 
@@ -61,8 +60,7 @@ type sampler struct {
 func newSampler(p pace, look func(context.Context) ([]standing, error), group func(context.Context) (failures, error)) *sampler {
 	return &sampler{
 		pace: p, look: look, group: group, activity: newActivityCache(), routers: &routersCache{reading: make(chan struct{}, 1)},
-		overruns: &overrunsCache{reading: make(chan struct{}, 1)},
-		looking:  make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}},
+		looking: make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}},
 	}
 }
 

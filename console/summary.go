@@ -37,7 +37,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 func (r report) summary() []summary.Item {
 	items := []summary.Item{}
 	details := map[summary.Kind]string{summary.TimingOut: timeoutRemedy, summary.PublishFailing: msgstate.DisplayError(r.unpublished().cause)}
-	details[summary.LongRunning] = r.overruns.describe(r.rows)
+	details[summary.LongRunning] = r.routers.overruns.describe(r.rows)
 	add := func(kind summary.Kind, affected func(consumerRow) bool, describe func(totals) string) {
 		item, sum := summary.Item{Kind: kind}, totals{}
 		for _, row := range r.rows {
@@ -109,7 +109,7 @@ func (r report) omission() string {
 		sum.add(row)
 	}
 	switch {
-	case r.failuresUnread || r.routers.Unread || r.overruns.unread || r.pausedConsumers.Unread || r.pausedTopics.Unread:
+	case r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread:
 		return "This summary is incomplete, because a query failed or timed out"
 	case r.pausedConsumers.Missing || r.pausedTopics.Missing:
 		return "Pauses unknown: they need migration 3 and privileges on its tables"
@@ -117,7 +117,7 @@ func (r report) omission() string {
 		return "This summary is incomplete, because there are too many failed messages to count"
 	case r.routers.noReports:
 		return "Publish errors and timeouts unknown: they need migration 8 and privileges on its tables"
-	case r.overruns.missing && !r.routers.Missing: // the summary names only the first missing migration
+	case r.routers.overruns.missing:
 		return "Hung handlers unknown: they need migration 9 and privileges on its table"
 	}
 	return ""

@@ -85,6 +85,7 @@ package dialect
 //		inbox_erase.sql: erase, insert_stripped (mysql), payload, scan_messages
 //		inbox_forget.sql: delete_stored, lock_stored (postgres, mysql), page
 //		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
+//		overruns.sql: message_id, read (postgres), write (postgres)
 //		planner.sql: has_indexes (postgres, mysql)
 //		poll.sql: poll, poll_indexed (postgres, sqlite3)
 //		purge.sql: copies (postgres, sqlite3), copies_indexed (sqlite3), delete_inbox, delete_inbox_indexed, delete_related (postgres), delete_retries (postgres), delete_stored (postgres, mysql), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed, oldest_stored

@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -33,7 +34,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]
-				_, state := (&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, row.Envelope.Message.Copy(), row)
+				_, state := (&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
 				renew := func(lost bool) {
 					t.Helper()
 					if _, err := s.Renew(ctx, []outboxstore.Lease{row.Lease}, lease); lost {

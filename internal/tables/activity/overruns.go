@@ -1,10 +1,12 @@
 package activity
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,7 +24,7 @@ const (
 	firstOverrunWrite = time.Second
 
 	// OverrunsRead limits a read to the longest runs.
-	OverrunsRead = 1000
+	OverrunsRead = routersRead
 )
 
 // An Overrun is a delivery of a stored message that is still running after HandleTimeout.
@@ -32,7 +34,7 @@ type Overrun struct {
 	Running  time.Duration
 }
 
-// Overruns stores the overruns of all processes. It needs migration 9. It is independent of the
+// Overruns stores the overruns of all processes. It needs migration 9. Its writes do not depend on
 // heartbeats, because an inbox subscriber can run without package router.
 type Overruns struct {
 	feature *optional.Feature
@@ -81,14 +83,29 @@ func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) 
 	}, uow.At(sql.LevelReadCommitted))
 }
 
-// Read returns the current overruns, longest first. A message that runs in several processes appears once.
-func (t *Overruns) Read(ctx context.Context) ([]Overrun, error) {
-	return optional.Peek(ctx, t.feature, "read", []any{Expiry.Microseconds(), OverrunsRead}, func(scan sqlrun.Scan) (o Overrun, err error) {
+// Read returns the result of [Routers.ReadWithReports], and the current overruns, longest first. A message
+// that runs in several processes appears once.
+func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns []Overrun, err error) {
+	type row struct {
+		heartbeat Heartbeat
+		overrun   Overrun
+	}
+	rows, err := optional.Peek(ctx, t.feature, "read", []any{OverrunsRead, Expiry.Microseconds()}, func(scan sqlrun.Scan) (r row, err error) {
 		var running int64
-		err = scan(&o.Consumer, &o.Seq, &running)
-		o.Running = time.Duration(running) * time.Microsecond
-		return o, err
+		r.heartbeat, err = scanReported(func(dest ...any) error { return scan(append(dest, &r.overrun.Consumer, &r.overrun.Seq, &running)...) })
+		r.overrun.Running = time.Duration(running) * time.Microsecond
+		return r, err
 	})
+	for _, r := range rows {
+		if r.overrun.Consumer == "" {
+			heartbeats = append(heartbeats, r.heartbeat)
+		} else {
+			overruns = append(overruns, r.overrun)
+		}
+	}
+	slices.SortStableFunc(heartbeats, func(a, b Heartbeat) int { return b.SeenAt.Compare(a.SeenAt) })
+	slices.SortFunc(overruns, func(a, b Overrun) int { return cmp.Or(cmp.Compare(b.Running, a.Running), cmp.Compare(a.Seq, b.Seq)) })
+	return heartbeats, overruns, err
 }
 
 // MessageID returns the ID of the stored message seq, or "" if its row is deleted.

@@ -37,7 +37,9 @@ var summaryOperations = []operation{
 		}
 		table, id := activity.NewOverruns(f.work), f.id()
 		check(table.Write(ctx, id, activity.Overrun{Consumer: "billing", Seq: 1, Running: time.Hour}, true))
-		must(table.MessageID(ctx, must(table.Read(ctx))[0].Seq))
+		_, overruns, err := table.Read(ctx)
+		check(err)
+		must(table.MessageID(ctx, overruns[0].Seq))
 		f.statement(ctx, "overruns.sql delete", id)
 	}},
 	{"summary: publish errors", func(ctx context.Context, f *fixture) {
