@@ -82,6 +82,7 @@ const maxHold = 5 * time.Second
 // If the lease is lost, the handler's context is canceled, the second transaction is not committed,
 // and the middleware returns [inbox.ErrLeaseLost]. A lease is lost if another delivery takes over, or if its
 // renewals fail for a whole lease duration. A wait for a busy but reachable database is no such failure.
+// Failed renewals alone do not cancel the handler of an accepted message.
 // [Attempts] makes a message back off if it keeps losing its lease.
 //
 // Another delivery that arrives during the lease is held for the rest of the lease, up to 5

@@ -1,0 +1,49 @@
+package inboxstore
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, work := t.Context(), uow.NewMemory()
+		store := NewMemory(work)
+		_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)}})
+		require.NoError(t, err)
+		s := newSource(store.components(), store.queue.openQueue("billing"), nil)
+		take := func() outboxstore.Claimed {
+			rows, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute})
+			require.NoError(t, err)
+			return rows[0]
+		}
+		row := take()
+		msg := row.Envelope.Message.Copy()
+		(&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, msg, row, rowformat.Origin{})
+
+		_, err = middleware.Leased(work, store, middleware.LeasedConfig{})(func(msg *message.Message) ([]*message.Message, error) {
+			time.Sleep(2 * time.Minute)
+			found, err := store.Find(ctx, inbox.Lookup{MessageID: "a"})
+			require.NoError(t, err)
+			require.Contains(t, found[0].String(), "another delivery can start only if")
+			take()
+			_, err = s.Renew(ctx, []outboxstore.Lease{row.Lease}, time.Minute)
+			require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
+			synctest.Wait()
+			require.ErrorIs(t, context.Cause(msg.Context()), inbox.ErrLeaseLost)
+			return nil, nil
+		})(msg)
+		require.ErrorIs(t, err, inbox.ErrLeaseLost)
+	})
+}
