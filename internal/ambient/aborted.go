@@ -74,7 +74,7 @@ func (s *Session) Explain(err error) error {
 		return err
 	}
 	text := fmt.Sprint(err) // err may be a nil pointer
-	if !dialect.Aborted(err) && !txmark.FailedCommit.MatchString(text) && !strings.Contains(text, "current transaction is aborted") {
+	if !dialect.Aborted(err) && !txmark.SaysAborted(text) {
 		return err
 	}
 	remedy := "; " + ToleratedRemedy

@@ -3,10 +3,17 @@ package txmark
 import (
 	"errors"
 	"regexp"
+	"strings"
 )
 
 // FailedCommit matches the errors that lib/pq and pgx return for a commit after a failed statement.
 var FailedCommit = regexp.MustCompile(`(?i)operation in a failed transaction|commit unexpectedly resulted in rollback`)
+
+// SaysAborted reports whether an error text is that of a statement or commit in an aborted PostgreSQL transaction.
+// The text survives code that wraps errors without %w.
+func SaysAborted(text string) bool {
+	return FailedCommit.MatchString(text) || strings.Contains(text, "current transaction is aborted")
+}
 
 // Unusable marks err as the result of an earlier call that has left the transaction unable to continue.
 // The text of err does not change.

@@ -57,7 +57,7 @@ func (e UncommittedError) Unwrap() error { return e.Err }
 // isUncommitted reports whether err, the result of a run, only says that an earlier call had left the transaction
 // unable to commit. The handler has tolerated the error of that call, whether it then returns nil or the error of a later call.
 func isUncommitted(err error) bool {
-	return errors.As(err, new(UncommittedError)) || dialect.Aborted(err) || txmark.FailedCommit.MatchString(fmt.Sprint(err))
+	return errors.As(err, new(UncommittedError)) || dialect.Aborted(err) || txmark.SaysAborted(fmt.Sprint(err))
 }
 
 // A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.

@@ -188,7 +188,7 @@ func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
 func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
 	onDrivers(t, postgresDrivers, func(t *testing.T, f *fixture) {
 		db, queue := f.open(t), fake.NewQueue(1, 8)
-		queue.Send("statement", "publish", "nested", "permanent", "own error")
+		queue.Send("statement", "publish", "nested", "permanent", "quoted", "own error")
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{OnDead: db.refund}), func(msg *message.Message) error {
 				ctx := msg.Context()
@@ -200,15 +200,17 @@ func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
 					err = outboxstore.New(f.work).Publisher().Publish("charged", message.NewMessageWithContext(ctx, "event", nil))
 				case "nested":
 					err = f.work.Do(ctx, func(context.Context) error { return nil })
+				case "quoted":
+					err = fmt.Errorf("repository: %s", db.exec(ctx, insert("later")).Error())
 				case "permanent":
 					err = middleware.Permanent(db.exec(ctx, insert("later")))
 				}
 				return fmt.Errorf("charge: %w", err)
 			}).AddMiddleware(quoteErrors)
 		})
-		f.await(t, log, deadRows, 5)
+		f.await(t, log, deadRows, 6)
 		require.Equal(t, []string{"own error"}, f.committed(t), log)
-		require.Equal(t, 4, f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
+		require.Equal(t, 5, f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
 	})
 }
 
