@@ -258,7 +258,7 @@ type hold struct {
 
 const (
 	releaseTimeout = 5 * time.Second        // limits one try to release a lease
-	releaseRetry   = 100 * time.Millisecond // the delay before the next try
+	releaseRetry   = 100 * time.Millisecond // the delay before a retry
 )
 
 // take acquires the lease in a separate transaction, unless the inbox subscriber already holds one.

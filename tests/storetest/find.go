@@ -177,7 +177,7 @@ func inboxTellsEveryState(t *testing.T, store FindingInbox) {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "lost"})
 		return err == nil && len(found) == 1 && found[0].Now.After(found[0].Until)
 	}, patience, time.Millisecond)
-	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "running in consumer billing, but its lease expired at T; it will be delivered again")
+	requireFound(t, store, inbox.Lookup{MessageID: "lost"}, "running in consumer billing, but its lease expired at T; another delivery can start only if no handler's transaction is still open for it")
 
 	fail("failing", consumer)
 	requireFound(t, store, inbox.Lookup{MessageID: "failing"}, "retrying in consumer billing through broker redelivery, last attempt at T; failed once: no rate")

@@ -130,7 +130,7 @@ func TestA15_TakeoverCancelsStoredHandler(t *testing.T) {
 				a.cfg.Accepted.MinRetry, a.cfg.Accepted.MaxRetry = time.Millisecond, 10*time.Millisecond
 				ctx := a.startLeased(func() { a.storeAs(kind, msg("a")) }, nil)
 				for _, table := range []string{"inbox_stored", "inbox_messages"} {
-					_, err := a.db.DB.Exec("UPDATE " + table + " SET receipt = 'other' WHERE receipt IS NOT NULL")
+					_, err := a.db.Exec("UPDATE " + table + " SET receipt = 'other' WHERE receipt IS NOT NULL")
 					require.NoError(t, err)
 				}
 				a.await("the cancellation", func() bool { return ctx.Err() != nil })
@@ -147,7 +147,7 @@ func TestA15_LockedRowIsNoTakeover(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
 		ctx := a.startLeased(func() { a.accept(msg("a")) }, release)
-		tx, err := a.db.DB.BeginTx(t.Context(), nil)
+		tx, err := a.db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		// The long lease rules out a real takeover.
 		later := "lease_until + 3600000000"

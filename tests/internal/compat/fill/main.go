@@ -20,9 +20,8 @@
 //
 // With -incidents it stores the messages of package incidents. Row format 4 has a directory for each of the four flags.
 //
-// With -throttled it stores the messages of package throttled. For a release before 0022c50e, also delete
-// fill/throttled.go. Release 0022c50e has no directories for -controls and -identities, because their formats are
-// those of c1892b72.
+// With -throttled it stores the messages of package throttled. For a release without throttling, also delete
+// fill/throttled.go. A release has no directory for a flag whose format is that of the previous release.
 package main
 
 import (

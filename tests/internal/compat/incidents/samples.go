@@ -36,7 +36,7 @@ var (
 	atLimit = []sample{{"at-limit", leaseLimit, false}, {"retry-at-limit", leaseLimit, true}, {"hook-crashed", leaseLimit + 1, false}}
 
 	dead        = []sample{compensated, hookSkipped}
-	compensated = sample{"compensated", leaseLimit, false} // release c1892b72 has committed its dead hook
+	compensated = sample{"compensated", leaseLimit, false} // an earlier release has committed its dead hook
 	hookSkipped = sample{"hook-skipped", leaseLimit + 2, false}
 )
 

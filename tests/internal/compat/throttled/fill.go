@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// Fill creates the throttle's tables, and stores the samples in empty tables. Run it with release 0022c50e.
+// Fill creates the throttle's tables, and stores the samples in empty tables.
 func Fill(t require.TestingT, db *sql.DB, d dialect.Dialect) {
 	s := newService(context.Background(), t, db, d)
 	require.NoError(t, migrate.Throttle(s.ctx, db, d))

@@ -1,4 +1,4 @@
-// Package throttled stores the rows that release 0022c50e introduced, and verifies them with a later
+// Package throttled stores the rows of the first release with throttling, and verifies them with a later
 // release: used rates, the tenants' turn, messages in every state before and after an intake, and a
 // paused message whose expired lease has left no error.
 //
