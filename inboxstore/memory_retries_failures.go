@@ -40,22 +40,18 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 		known = &Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}
 		rs.records.failures[id] = known
 	}
-	grace := opts.Grace
-	if opts.Earliest != nil {
-		grace = max(grace, opts.Earliest(known.Attempts))
-	}
-	if !f.Counted {
+	if !f.Counted || known.Attempts == 0 {
 		known.Attempts++
 	}
-	if time.Since(known.FirstFailedAt) < grace {
-		known.Attempts--
+	attempts = opts.number(known.Attempts)
+	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
+		known.Attempts, attempts = known.Attempts-1, attempts-1
 	}
-	known.Attempts = max(1, known.Attempts)
 	known.Topic, known.LastError, known.LastFailedAt = f.Topic, inbox.Clean(f.Error, MaxErrorLength), time.Now()
 	if mayLeaveBacklog(ctx, f, opts) {
 		rs.records.leaveBacklog(id)
 	}
-	return opts.number(known.Attempts), nil
+	return attempts, nil
 }
 
 // requireCountable combines [sqlRetries.requireCountable] and [sqlRetries.refreshCopy].

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -43,6 +44,17 @@ func optionsOf(ctx context.Context) callOptions {
 
 // number returns the attempt number of a delivery whose message has the given failure count.
 func (o callOptions) number(count int) int { return min(count, cmp.Or(o.Number, count)) }
+
+// excusedFor returns the period after a message's first failure in which the given attempt comes too soon to count.
+func (o callOptions) excusedFor(attempt int) time.Duration {
+	switch {
+	case attempt <= 1:
+		return 0
+	case o.Earliest == nil:
+		return o.Grace
+	}
+	return max(o.Grace, o.Earliest(attempt-1))
+}
 
 // record is the in-memory form of a row in inbox_stored. A record that inPlace.lock returns has no
 // payload, topic or ordering key, because changing a message's state does not need them.

@@ -111,7 +111,7 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 		if attempts, err = s.failures.countPostponed(ctx, p, opts, text); err != nil {
 			return err
 		}
-		if err := s.requireCountable(ctx, opts, attempts); err != nil {
+		if err := s.requireCountable(ctx, opts); err != nil {
 			return err
 		}
 		r.fail(p.Error, attempts)
@@ -152,7 +152,7 @@ func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, e
 		if attempts, err = s.failures.increment(ctx, f, opts, text); err != nil {
 			return err
 		}
-		if err := s.requireCountable(ctx, opts, attempts); err != nil {
+		if err := s.requireCountable(ctx, opts); err != nil {
 			return err
 		}
 		return s.failures.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, opts, text)
@@ -165,22 +165,26 @@ func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, e
 
 // requireCountable implements [delivery.Details.Copy]; its error rolls back the count. It follows the count, which
 // locks the failure record, so it finds the row of a copy that has failed at the same time.
-func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions, attempts int) error {
-	if opts.Copy == nil || opts.Provisional && attempts == 1 { // a healthy message needs no further statement
+func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) error {
+	if opts.Copy == nil || !updatesInPlace(s.db) {
 		return nil
 	}
 	r := newRecord(*opts.Copy, opts)
 	if opts.Provisional { // the inbox will skip the copy of an accepted message
-		if state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID); err != nil || state == stateAccepted {
+		if _, state, err := s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID); err != nil || state == recordPending || state == recordLeased {
 			return cmp.Or(err, delivery.ErrAlreadyStored)
 		}
+	}
+	if _, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
+		return err
 	}
 	known, err := s.transitions.readKnown(ctx, r)
 	return cmp.Or(err, r.requireCountable(known))
 }
 
 // refreshCopy returns countErr, the error of a count. After [delivery.ErrAlreadyStored], it first gives the row the
-// metadata and key of the failed copy, because the producer may have corrected them.
+// metadata and key of the failed copy, because the producer may have corrected them. If a delivery has taken the
+// row meanwhile, it returns [delivery.ErrRowLeased], so that the caller repeats the count.
 func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr error) error {
 	if opts.Provisional || !errors.Is(countErr, delivery.ErrAlreadyStored) {
 		return countErr
@@ -188,11 +192,21 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 	return cmp.Or(write(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		r := newRecord(*opts.Copy, opts)
 		known, err := s.transitions.readKnown(ctx, r)
-		if err != nil || !r.isUnchanged(known) {
-			return err
+		switch {
+		case err != nil, known == nil:
+			return cmp.Or(err, delivery.ErrRowLeased)
+		case known.state == recordDead, !r.isUnchanged(known):
+			return nil
 		}
 		r.inheritKey(known)
-		return s.rows.replace(ctx, r, r.content(text), r.origin.KeyConfirmed)
+		if err := s.rows.replace(ctx, r, r.content(text), r.origin.KeyConfirmed); err != nil {
+			return err
+		}
+		// A delivery that claimed the row before that update does not know that the middlewares have seen the copy.
+		if _, known.state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID); err != nil || known.state == "" {
+			return cmp.Or(err, delivery.ErrRowLeased)
+		}
+		return r.requireKept(known)
 	}), countErr)
 }
 

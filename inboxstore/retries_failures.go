@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -67,49 +68,35 @@ func (s *sqlFailures) increment(ctx context.Context, f inbox.Failure, opts callO
 			err = s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
 		}
 	}()
-	record := func(increment int) (attempts int, err error) {
-		_, err = s.db.Row(ctx, "fail", []any{
-			f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), increment,
-		}, &attempts)
-		return attempts, err
-	}
-	excused, err := s.isExcused(ctx, f, opts, record)
-	if excused && f.Counted {
-		_, err = s.db.Exec(ctx, "uncount", f.Consumer, f.MessageID)
-	}
-	if err != nil {
-		return 0, err
-	}
 	increment := 1
-	if f.Counted || excused {
+	if f.Counted {
 		increment = 0
 	}
-	if attempts, err = record(increment); err == nil && mayLeaveBacklog(ctx, f, opts) {
+	// The count comes first, because its lock orders the failures of concurrent copies.
+	args := []any{f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), increment}
+	if _, err := s.db.Row(ctx, "fail", args, &attempts); err != nil {
+		return 0, err
+	}
+	attempts = opts.number(attempts)
+	excused, err := s.isExcused(ctx, f, opts.excusedFor(attempts))
+	if excused {
+		attempts--
+		_, err = s.db.Exec(ctx, "uncount", f.Consumer, f.MessageID)
+	}
+	if err == nil && mayLeaveBacklog(ctx, f, opts) {
 		err = s.leaveBacklog(ctx, f.Consumer, f.MessageID)
 	}
-	return opts.number(attempts), err
+	return attempts, err
 }
 
-// isExcused reports whether the current failure came too soon after the message's first failure to
-// count as an attempt. opts.Grace and opts.Earliest define how soon that is. isExcused calls
-// record(0), which returns the attempt count without incrementing it.
-func (s *sqlFailures) isExcused(ctx context.Context, f inbox.Failure, opts callOptions, record func(increment int) (int, error)) (bool, error) {
-	if opts.Grace <= 0 && opts.Earliest == nil {
+// isExcused reports whether less than period has passed since the message's first failure.
+func (s *sqlFailures) isExcused(ctx context.Context, f inbox.Failure, period time.Duration) (bool, error) {
+	if period <= 0 {
 		return false, nil
 	}
 	var age int64
-	if found, err := s.db.Row(ctx, s.failingFor, []any{f.Consumer, f.MessageID}, &age); err != nil || !found {
-		return false, err
-	}
-	period := opts.Grace
-	if opts.Earliest != nil {
-		attempts, err := record(0)
-		if err != nil {
-			return false, err
-		}
-		period = max(period, opts.Earliest(attempts))
-	}
-	return microseconds(age) < period, nil
+	found, err := s.db.Row(ctx, s.failingFor, []any{f.Consumer, f.MessageID}, &age)
+	return err == nil && found && microseconds(age) < period, err
 }
 
 // Uncount decrements the failure count of a message. A caller can count a delivery as failed in

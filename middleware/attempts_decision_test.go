@@ -70,7 +70,11 @@ func TestB6_Decide(t *testing.T) {
 			disposition{action: holdUnacked, count: countAttempt, early: true, wait: time.Second, jitter: around}},
 		{"so can a message whose ack is late", aside, failure{cause: late, attempts: 1},
 			disposition{action: retryLater, count: countAttempt, queue: true, early: true, wait: time.Second, jitter: around}},
-		{"CountBeforeStart counts an early delivery", held, failure{cause: failed, attempts: 1, inPlace: true, counted: true},
+		{"under CountBeforeStart, an earlier count can be that of a duplicate", aside, failure{cause: failed, attempts: 2, counted: true, number: 2},
+			disposition{action: retryLater, count: countAttempt, queue: true, early: true, wait: time.Minute, jitter: around}},
+		{"a duplicate can overtake a held message that moves to the retry queue", RetryPolicy{MaxAttempts: 3, Pauses: schedule, Aside: true, Crowded: make(chan struct{})}, failure{cause: failed, attempts: 1},
+			disposition{action: retryLater, count: countAttempt, queue: true, early: true, wait: time.Second, jitter: around}},
+		{"a failure that is already written is not excused again", held, failure{cause: failed, attempts: 1, inPlace: true, counted: true},
 			disposition{action: holdUnacked, count: countAttempt, wait: time.Second, jitter: around}},
 
 		// Failures that do not count.

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"context"
 	"hash/maphash"
 	"sync"
 	"time"
@@ -28,7 +29,9 @@ func (t *turns) take(h *holder) (leave func(), ok bool) {
 	for {
 		other, busy := t.taken.LoadOrStore(key, done)
 		if !busy {
-			return func() { t.taken.Delete(key); close(done) }, true
+			end := sync.OnceFunc(func() { t.taken.Delete(key); close(done) })
+			stop := context.AfterFunc(h.ctx, end) // a handler that ignores its context must not block its redelivery
+			return func() { stop(); end() }, true
 		}
 		if timeutil.Sleep(h.ctx, time.Until(h.until), other.(chan struct{}), h.policy.Ending) || h.ctx.Err() != nil || h.isEnding() {
 			return nil, false

@@ -2,14 +2,17 @@ package retries_test
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
@@ -125,13 +128,84 @@ func TestB6_CountBeforeStartWithACopyOnAnotherReplica(t *testing.T) {
 		<-started
 		duplicate := second.push(msg("a"))
 		a.await("the copy's count", func() bool { return a.attempts("a") == 2 })
-		proceed <- struct{}{}
+		close(proceed) // either failure can be written first
 		assert.True(t, first.acked(original))
-		close(proceed)
 		second.acked(duplicate)
 		require.Empty(t, a.dead())
 		require.Equal(t, 1, a.attempts("a"))
 	}
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "postgres", "mariadb")
+}
+
+// A nacked message is stored without a failure count.
+func TestB6_CountBeforeStartIgnoresTheCopyOfAnUncountedRetry(t *testing.T) {
+	onEngines(t, func(t *testing.T, a *app) {
+		a.cfg.Retry.CountBeforeStart = true
+		counts := make(chan int, 2)
+		a.handler = func(m *message.Message) error { counts <- a.attempts("a"); m.Nack(); return nil }
+		a.start().send(msg("a"), msg("a"))
+		require.Equal(t, []int{1, 0}, []int{<-counts, <-counts})
+	}, "postgres")
+}
+
+func TestB6_CountBeforeStartLetsARedeliveryPassAHungHandler(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.cfg.Retry.CountBeforeStart, a.sub.Mode, a.sub.Lease = true, router.Leased, time.Second
+		var runs atomic.Int32
+		release := make(chan struct{})
+		defer close(release)
+		a.handler = func(*message.Message) error {
+			if runs.Add(1) == 1 {
+				<-release
+			}
+			return nil
+		}
+		b := a.start()
+		b.pushTimed(t, msg("a"), time.Second)
+		advance(5 * time.Second)
+		require.True(t, b.acked(b.pushTimed(t, msg("a"), time.Second)))
+		require.EqualValues(t, 2, runs.Load())
+	})
+}
+
+// The copies of a held message fail together, before any of them has a failure record.
+func TestB6_SimultaneousEarlyFailuresCountOnce(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		ctx := delivery.WithStoreOptions(t.Context(), delivery.Details{Earliest: func(int) time.Duration { return time.Hour }})
+		for _, id := range []string{"a", "b", "c"} {
+			var copies sync.WaitGroup
+			for range 4 {
+				copies.Go(func() {
+					attempts, err := a.store.Fail(ctx, inbox.Failure{Consumer: "billing", MessageID: id})
+					assert.NoError(t, err)
+					assert.Equal(t, 1, attempts)
+				})
+			}
+			copies.Wait()
+		}
+	})
+}
+
+// A delivery deletes the row just before a failed copy updates it, as when a middleware filters the message.
+func TestB11_FailedCopyIsStoredIfItsRowDisappears(t *testing.T) {
+	t.Parallel()
+	a := suite.SQL(t, databases.Fresh(t, "postgres"))
+	b := a.start()
+	a.fail(b, msg("a"))
+	tx, err := a.db.BeginTx(t.Context(), nil)
+	require.NoError(t, err)
+	defer func() { _ = tx.Rollback() }()
+	_, err = tx.Exec("DELETE FROM inbox_stored")
+	require.NoError(t, err)
+	require.NoError(t, a.store.Forget(t.Context(), "billing", "a"))
+	a.down.Store(true)
+	duplicate := b.push(msg("a"))
+	a.await("the update", func() (waits bool) {
+		require.NoError(t, a.db.QueryRow("SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'").Scan(&waits))
+		return waits
+	})
+	require.NoError(t, tx.Commit())
+	require.True(t, b.acked(duplicate))
+	require.EqualValues(t, 1, a.stored().Waiting)
 }
