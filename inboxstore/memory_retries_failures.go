@@ -75,18 +75,18 @@ func (rs *memoryRetries) requireCountable(opts callOptions) error {
 }
 
 // Uncount behaves like [Store.Uncount].
-func (m *Memory) Uncount(_ context.Context, consumer, messageID string) error {
+func (m *Memory) Uncount(ctx context.Context, consumer, messageID string) error {
 	if err := m.requireInit(); err != nil {
 		return err
 	}
-	m.retries.uncount(messageIdentity(consumer, messageID))
+	m.retries.uncount(messageIdentity(consumer, messageID), optionsOf(ctx).KeepRecord)
 	return nil
 }
 
-func (rs *memoryRetries) uncount(id identity) {
+func (rs *memoryRetries) uncount(id identity, keepRecord bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if known := rs.records.failures[id]; known != nil {
+	if known := rs.records.failures[id]; known != nil && (known.Attempts > 1 || !keepRecord) {
 		if known.Attempts--; known.Attempts == 0 {
 			delete(rs.records.failures, id)
 		}

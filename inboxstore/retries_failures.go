@@ -106,13 +106,13 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
-	return s.retries.failures.uncount(ctx, consumer, messageID)
+	return s.retries.failures.uncount(ctx, consumer, messageID, optionsOf(ctx).KeepRecord)
 }
 
-func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string) error {
+func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, keepRecord bool) error {
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
-		if err == nil && n == 0 {
+		if err == nil && n == 0 && !keepRecord {
 			_, err = s.db.Exec(ctx, "uncount_last", consumer, messageID)
 		}
 		return err

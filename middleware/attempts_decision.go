@@ -139,7 +139,7 @@ func (j jitter) apply(wait time.Duration) time.Duration {
 // decide returns the disposition of a failure. TestB6_Decide is its specification.
 func decide(p policy, f failure) disposition {
 	switch {
-	case f.stored && f.isExcusable() && f.number > 1: // the first count belongs to the stored message
+	case f.stored && f.isExcusable() && f.number > 0:
 		return disposition{action: ackCopy, count: takeBack}
 	case f.stored && f.isExcusable():
 		return disposition{action: ackCopy}
@@ -200,7 +200,7 @@ func decideAttempt(p policy, f failure) (d disposition) {
 	unacked := !d.queue && (f.inPlace || f.queueFailed)
 	// A duplicate can also fail before the original is stored: if the original was held first, or is only counted.
 	overlaps := f.source == fromBroker && (p.Crowded != nil || f.number > 1)
-	written := f.counted && (f.number == 0 || f.crowded) // an earlier write has decided
+	written := f.counted && f.number == 0 // an earlier write has decided
 	d.early = len(p.Pauses) > 0 && !written && requested == 0 && (unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline))
 	return backOff(d)
 }

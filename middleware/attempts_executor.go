@@ -414,7 +414,7 @@ func (e *executor) hold(res result) error {
 		if !counts {
 			res.record = e.names.Failed(e.ctx)
 		}
-		res.crowded, res.queueFailed = true, false
+		res.crowded, res.queueFailed, res.number = true, false, 0 // the count is final
 		if moved, err := e.writer.postpone(res.record, res.failure); err == nil && moved.rowID != "" {
 			e.rowID = moved.rowID
 			e.backoffs.clear(e.record.Key)

@@ -160,7 +160,9 @@ func (w writer) excuse(r identity.Record, f failure) result {
 	f.stored = true
 	d := decide(w.policy, f)
 	if d.count == takeBack {
-		w.uncount()
+		w.adjust("take back", func(ctx context.Context) error {
+			return w.store.Uncount(delivery.WithStoreOptions(ctx, delivery.Details{KeepRecord: true}), r.Key.Consumer, r.Key.MessageID)
+		})
 	}
 	return result{failure: f, disposition: d, record: r, rowID: r.Key.MessageID}
 }

@@ -20,7 +20,7 @@ type NotBegunError struct{ Err error }
 func (e NotBegunError) Error() string { return e.Err.Error() }
 func (e NotBegunError) Unwrap() error { return e.Err }
 
-// Details are extra arguments for the inbox store's methods Fail, Postpone, Behind and Bury.
+// Details are extra arguments for the inbox store's methods Fail, Uncount, Postpone, Behind and Bury.
 type Details struct {
 	rowformat.Origin
 	UUID, OrderingKey string
@@ -47,6 +47,8 @@ type Details struct {
 	// Number, if set, is the count that the delivery got before its handler ran. It limits the result of Fail and
 	// Postpone, because a higher count includes copies that have arrived since.
 	Number int
+	// KeepRecord makes Uncount leave a count of 1, which belongs to the stored message.
+	KeepRecord bool
 	// IDs decides whether a message with a provisional identity may replace a row with its ID.
 	IDs IDs
 	// KeepPayloads forbids replacing a row that has the same ID but another payload.

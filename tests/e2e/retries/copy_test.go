@@ -209,3 +209,19 @@ func TestB11_FailedCopyIsStoredIfItsRowDisappears(t *testing.T) {
 	require.True(t, b.acked(duplicate))
 	require.EqualValues(t, 1, a.stored().Waiting)
 }
+
+// Both copies fail later than the schedule's first delay, and the second copy stores the message.
+func TestB6_CountBeforeStartWithASlowCopyThatFailsFirst(t *testing.T) {
+	inMemory(t, func(t *testing.T, a *app) {
+		a.cfg.Retry.CountBeforeStart, a.cfg.Retry.Pauses = true, []time.Duration{time.Second, pause}
+		failAfter := func(d time.Duration) message.HandlerMiddleware {
+			return before(func(*message.Message) error { time.Sleep(d); return errDown })
+		}
+		first, second := a.start(failAfter(10*time.Second)), a.start(failAfter(5*time.Second))
+		original := first.push(msg("a"))
+		advance(time.Second)
+		second.send(msg("a"))
+		require.True(t, first.acked(original))
+		require.Equal(t, 1, a.attempts("a"))
+	})
+}
