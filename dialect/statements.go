@@ -123,7 +123,8 @@ var known = map[string]contents{
 		// retry_exists checks that a message claimed from the retry queue is still stored, because
 		// a purge may have deleted it since the claim. It is optional because custom dialects
 		// written for earlier releases lack it.
-		optional: []string{"retry_exists", "find_copies", "list_copies"},
+		// Without find_unprocessed, an intake can replace the dead message of another intake.
+		optional: []string{"retry_exists", "find_copies", "list_copies", "find_unprocessed"},
 	},
 	// Without bulk.sql, a replay or give-up runs the statements of lifecycle.sql for each message.
 	"bulk.sql": {

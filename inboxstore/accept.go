@@ -117,6 +117,9 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if _, err := s.work.StoreConn(ctx); err != nil {
 		return nil, err
 	}
+	if opts, ok := delivery.StoreOptionsIn[delivery.IntakeOptions](ctx); ok {
+		return accept(ctx, intakeQueue{s.queue, opts}, envelopes)
+	}
 	return accept(ctx, s.queue, envelopes)
 }
 

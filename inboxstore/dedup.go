@@ -356,16 +356,23 @@ func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
 // that committed under the consumer's former name counts as a duplicate.
 func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-		if former, renamed := s.renames.Load(consumer); renamed {
-			own := key
-			own.Consumer = consumer
-			if state, _, err := s.findFormer(ctx, own, rowformat.DeadHookConsumer(former.(string))); err != nil || handled(state) {
-				return inbox.Duplicate, err
-			}
+		if hooked, err := s.hookedFormerly(ctx, consumer, key); err != nil || hooked {
+			return inbox.Duplicate, err
 		}
 		outcome, _, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
 		return outcome, err
 	}
+}
+
+// hookedFormerly reports whether the dead hook has committed for key under the consumer's former name.
+func (s *sqlDedup) hookedFormerly(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
+	former, renamed := s.renames.Load(consumer)
+	if !renamed {
+		return false, nil
+	}
+	key.Consumer = consumer
+	state, _, err := s.findFormer(ctx, key, rowformat.DeadHookConsumer(former.(string)))
+	return handled(state), err
 }
 
 // requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row.

@@ -24,6 +24,7 @@ type sqlQueue struct {
 	sql       queueStatements
 	dedup     *sqlDedup
 	facts     *sqlFacts
+	intakes   sqlIntakes
 	stored    *outboxstore.Store // not scoped to a consumer
 	expiries  *expiries
 	listeners listeners
@@ -40,6 +41,7 @@ type sqlQueue struct {
 // queueStatements holds the statements that differ between dialects; see dialect/statements.go.
 type queueStatements struct {
 	beforePoll, countRetrying, countByTopic string
+	findUnprocessed                         string
 	poll, firstKeyed, countQueues           bool
 }
 
@@ -48,7 +50,9 @@ func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, 
 	s.sql = queueStatements{
 		beforePoll: db.Choose("before_poll"), poll: db.Has("poll"), firstKeyed: db.Has("first_keyed"),
 		countQueues: db.Has("count_queues"), countRetrying: db.Choose("count_retrying"), countByTopic: db.Choose("count_by_topic"),
+		findUnprocessed: db.Choose("find_unprocessed"),
 	}
+	s.intakes = sqlIntakes{db, dedup}
 	s.listeners.wakeAccepted = func(consumer string) { s.of(consumer).WakeUp() }
 	s.startOnce = s.startUnrecorded
 	if db.Has("start") {
@@ -202,6 +206,9 @@ func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) 
 func (s *sqlQueue) completeUnhandled(ctx context.Context, held *claim) error {
 	held.begin()
 	err := s.db.Own(ctx, func(ctx context.Context) error {
+		if err := s.intakes.release(ctx, held.stored.Intake); err != nil {
+			return err
+		}
 		if current, err := s.dedup.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
 			return cmp.Or(err, inbox.ErrInFlight)
 		}

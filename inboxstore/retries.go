@@ -62,7 +62,7 @@ type sqlRetries struct {
 func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *sqlFacts) *sqlRetries {
 	s := &sqlRetries{
 		db: db, dedup: dedup, queue: queue, facts: facts, failures: newSQLFailures(db, dedup, facts),
-		rows:     &storedRows{db: db, dedup: dedup, unpostpone: db.Choose("unpostpone")},
+		rows:     &storedRows{db: db, dedup: dedup, intakes: queue.intakes, unpostpone: db.Choose("unpostpone")},
 		hasQueue: db.Has("postpone"), fenceBuryLedger: db.Choose("fence_bury_ledger"),
 	}
 	if updatesInPlace(db) {
@@ -282,6 +282,9 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 func (s *sqlRetries) storeDead(ctx context.Context, held *claim, failed *record, text textFunc) error {
 	switch {
 	case held != nil && !held.retry:
+		if err := s.rows.intakes.release(ctx, held.stored.Intake); err != nil { // first, because an intake locks in this order
+			return err
+		}
 		args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
 		if err := s.rows.fenced(ctx, "fence_bury", args...); err != nil {
 			return err

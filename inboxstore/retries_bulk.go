@@ -134,6 +134,12 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 			taken.add(ids[0])
 			wanted = append(wanted, r)
 		default:
+			if reserved, err := s.rows.intakes.reserve(ctx, r.origin.Intake); err != nil {
+				return nil, err
+			} else if !reserved {
+				losers = append(losers, r.seq)
+				continue
+			}
 			taken.add(ids...)
 			wanted, accepted = append(wanted, r), append(accepted, r.seq)
 		}
@@ -156,6 +162,9 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 	}
 	if err != nil || len(requeued) == len(wanted) {
 		return consumers, err
+	}
+	if err := s.rows.releaseIfDead(ctx, wanted...); err != nil {
+		return nil, err
 	}
 	more, err := s.replayEach(ctx, losers) // the earlier row may have stayed dead, for example after a race
 	return append(consumers, more...), err
@@ -184,6 +193,9 @@ func (s *inPlace) giveUpMany(ctx context.Context, seqs []int64, text textFunc) (
 			earlier.add(ids[0])
 			retries = append(retries, r)
 		default:
+			if err := s.rows.intakes.release(ctx, r.origin.Intake); err != nil {
+				return nil, nil, err
+			}
 			earlier.add(ids...)
 			accepted = append(accepted, r)
 		}

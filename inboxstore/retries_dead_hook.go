@@ -22,9 +22,10 @@ type deadHook struct {
 	fn        delivery.DeadHook // nil if there is no hook
 	limit     func(context.Context) context.Context
 	dead      inbox.Dead
-	key       inbox.Key // the hook's inbox row
-	formerIDs []string  // the hook may have committed under these IDs
-	ran       bool      // fn was called in the latest transaction
+	key       inbox.Key         // the hook's inbox row
+	formerIDs []string          // the hook may have committed under these IDs
+	intake    *rowformat.Intake // the hook is also recorded under the name of this intake
+	ran       bool              // fn was called in the latest transaction
 	// provisional is the key from before the application's middlewares, if the message has an
 	// idempotency key but has not passed them. It can suppress the hook, but never discards the message.
 	provisional *inbox.Key
@@ -51,6 +52,11 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	}
 	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(opts.MessageID, key.MessageID)
 	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
+	if in := failed.origin.Intake; in.HasRow() {
+		if h.intake = in; d.IdempotencyKey == in.ScopedKey() {
+			h.dead.IdempotencyKey = in.IdempotencyKey
+		}
+	}
 	if opts.FormerID != "" {
 		h.formerIDs = []string{opts.FormerID}
 	}
@@ -83,12 +89,8 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		return nil
 	}
 	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
-	committed := h.suppressed
-	for _, id := range append([]string{h.key.MessageID}, slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))...) {
-		key := h.key
-		if id != key.MessageID || h.suppressed { // an accepted message with the key may still need its hook
-			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
-		}
+	committed := h.suppressed || h.intake != nil && h.intake.Hooked
+	for _, key := range h.keys() {
 		switch outcome, err := begin(ctx, key); {
 		case err != nil:
 			return err
@@ -118,6 +120,21 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		return err
 	}
 	return ctx.Err()
+}
+
+// keys returns the inbox rows that record the hook.
+func (h *deadHook) keys() (keys []inbox.Key) {
+	for _, id := range append([]string{h.key.MessageID}, slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))...) {
+		key := h.key
+		if id != key.MessageID || h.suppressed { // an accepted message with the key may still need its hook
+			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
+		}
+		keys = append(keys, key)
+	}
+	if h.intake != nil {
+		keys = append(keys, h.intake.HookKey())
+	}
+	return keys
 }
 
 // limited returns the context with which to begin Bury's transaction; see [delivery.Details.LimitHook].

@@ -14,6 +14,7 @@ import (
 type storedRows struct {
 	db         *sqlrun.Runner
 	dedup      *sqlDedup
+	intakes    sqlIntakes
 	unpostpone string
 }
 
@@ -96,4 +97,32 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 		return nil, err
 	}
 	return queryConsumers(ctx, s.db, "replay", list)
+}
+
+// replayFromIntake is like replayAccepted for the locked row of a message from an intake.
+func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued bool, err error) {
+	if reserved, err := s.intakes.reserve(ctx, r.origin.Intake); !reserved {
+		return false, err
+	}
+	if consumers, err := s.replayAccepted(ctx, r.seq); err != nil || len(consumers) > 0 {
+		return err == nil, err
+	}
+	return false, s.releaseIfDead(ctx, r)
+}
+
+// releaseIfDead reverts [sqlIntakes.reserve] for the records that a replay has left dead.
+func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) error {
+	for _, r := range records {
+		if !r.origin.Intake.HasRow() {
+			continue
+		}
+		state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID)
+		if err == nil && !handled(state) {
+			err = s.intakes.release(ctx, r.origin.Intake)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

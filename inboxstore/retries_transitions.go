@@ -170,7 +170,9 @@ func (s *inPlace) markDead(ctx context.Context, r *record, text textFunc) (err e
 		err = s.dedup.requireUnhandled(ctx, r)
 	} else {
 		other = rowformat.RetryQueue(other)
-		_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+		if err = s.rows.intakes.release(ctx, r.origin.Intake); err == nil {
+			_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+		}
 	}
 	if err != nil {
 		return err
@@ -208,14 +210,18 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 			continue
 		case err != nil:
 			return nil, err
-		case !r.origin.Broker:
+		case !r.origin.Broker && !r.origin.Intake.HasRow():
 			accepted = append(accepted, seq)
 			continue
 		}
 		if err := flush(); err != nil {
 			return nil, err
 		}
-		if requeued, err := s.replayFromBroker(ctx, r); err != nil {
+		replay := s.rows.replayFromIntake
+		if r.origin.Broker {
+			replay = s.replayFromBroker
+		}
+		if requeued, err := replay(ctx, r); err != nil {
 			return nil, err
 		} else if requeued {
 			consumers = append(consumers, r.key.Consumer)

@@ -178,7 +178,7 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		key.Claim = held
 	}
 	held.stored = delivery.Stored{
-		Origin: origin, Key: key, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1,
+		Origin: origin, Key: key, Topic: e.Topic, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1,
 		Failed: held.failedBefore, OnlyWaited: neverWaited,
 	}
 	if held.retry && !held.failedBefore {
@@ -258,8 +258,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 			reason += ": " + cause.Error()
 		}
 		details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}
-		if state.Uncommitted.Load() && details.DeadHook(ctx) != nil {
-			details.NoHook, reason = true, delivery.DoubtUncommitted.Explain(errors.New(reason)).Error()
+		if doubt := state.Doubt(); doubt != "" && details.DeadHook(ctx) != nil {
+			details.NoHook, reason = true, doubt.Explain(errors.New(reason)).Error()
 		}
 		ctx = delivery.WithStoreOptions(ctx, details)
 		err = store.public.Bury(ctx, inbox.Dead{

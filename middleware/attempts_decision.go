@@ -36,8 +36,8 @@ type failure struct {
 	nackSent  bool // the handler's nack has reached the subscriber
 	// mayBeProcessed is set if the message must be kept although its effects may have committed.
 	mayBeProcessed bool
-	// uncommitted is set if the run failed only because the handler had left its transaction aborted or unusable.
-	uncommitted bool
+	// runDoubt is set if the run's error does not show that the message has failed.
+	runDoubt delivery.Doubt
 
 	inPlace     bool // a held delivery cannot move to the retry queue
 	crowded     bool // a held delivery is delaying other messages
@@ -278,8 +278,8 @@ func (f failure) dead(line logline.Error, count counting, hook hookMode) disposi
 		hook = recordHook
 	}
 	d := disposition{action: markDead, count: count, hook: hook, line: line}
-	if f.uncommitted {
-		return d.inDoubt(delivery.DoubtUncommitted)
+	if f.runDoubt != "" {
+		return d.inDoubt(f.runDoubt)
 	}
 	return d
 }

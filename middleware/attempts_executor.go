@@ -234,7 +234,7 @@ func (e *executor) failure(kind failureKind, cause error, counted bool) failure 
 	if counted {
 		f.number = e.begun
 	}
-	f.uncommitted = e.record.Delivery.Uncommitted.Load()
+	f.runDoubt = e.record.Delivery.Doubt()
 	if stored := e.record.Delivery.Stored; stored != nil && stored.Key.Claim != nil {
 		f.source = fromAccept
 	} else if stored != nil {

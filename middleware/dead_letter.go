@@ -27,7 +27,7 @@ import (
 func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
-	publish, err := middleware.PoisonQueueWithFilter(recovering{printableReason{publisher}}, topic, isFailure)
+	publish, err := middleware.PoisonQueueWithFilter(intakeReturner{recovering{printableReason{publisher}}}, topic, isFailure)
 	if err != nil {
 		return nil, err
 	}
@@ -60,6 +60,25 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 		}
 		return produced, err
 	}
+}
+
+// intakeReturner gives a message from an intake the UUID and the topic that it had there, so that it can be requeued.
+type intakeReturner struct{ message.Publisher }
+
+func (p intakeReturner) Publish(topic string, messages ...*message.Message) error {
+	stored := delivery.StoredOf(messages[0]) // the poison queue publishes single messages
+	if stored == nil || stored.Intake == nil {
+		return p.Publisher.Publish(topic, messages...)
+	}
+	msg := messages[0].CopyWithContext()
+	delivery.CopyOptions(msg, messages[0])
+	msg.UUID = cmp.Or(string(stored.Intake.UUID), stored.Intake.MessageID, msg.UUID)
+	msg.Metadata.Set(middleware.PoisonedTopicKey, stored.Topic)
+	publish := func() error { return p.Publisher.Publish(topic, msg) }
+	if claim, ok := stored.Claim.(delivery.IntakeClaim); ok {
+		return claim.Return(msg.Context(), publish)
+	}
+	return publish()
 }
 
 // printableReason replaces control characters and an empty text in a dead letter's error, because SQS rejects both.

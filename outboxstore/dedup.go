@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
@@ -102,7 +103,7 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		return nil, err
 	}
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := d.table.limits.check(envelopes); err != nil || len(envelopes) == 0 {
+	if err := d.check(envelopes); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}
 	b := newBatch(envelopes, d.table.isOutbox())
@@ -132,6 +133,15 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		return nil, err
 	}
 	return b.results, nil
+}
+
+// check validates envelopes. The inbox validates a message before it adds a delivery header, because that header
+// must not count toward the limits.
+func (d *sqlDedup) check(envelopes []Envelope) error {
+	if !d.table.isOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil && rowformat.ReservedEntry(*d.table.scope, envelopes[0].Message) != "" {
+		return nil
+	}
+	return d.table.limits.check(envelopes)
 }
 
 // AppendTx is like [Store.Append], but uses the caller's transaction tx, such as a *sql.Tx or

@@ -5,87 +5,178 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
 // Intake returns a handler that stores a broker's messages for a throttled consumer. The two need
 // different consumer names. If the intake replaces an existing handler, it must keep that handler's name.
+// store must be the router's inbox, in a SQL database.
 //
 // The envelope has a copy of the message, with the ID, tenant and idempotency key by which the router has
-// deduplicated it. describe, which may be nil, can change the envelope. Its error fails the delivery. If it
-// changes the tenant but not the idempotency key, that key is checked under the original tenant, and is
-// then removed from the envelope.
+// deduplicated it. describe, which may be nil, can change the envelope. Its error fails the delivery. It must
+// give the copies of a message the same ID, tenant and key. If it changes only the tenant, the key keeps
+// its original scope.
 //
-// Messages keep their order only if describe sets an ordering key, and the handler's subscriber delivers
-// that key in order.
+// A message reserves its ID and key until it is dead. It can then pass the intake again, so neither describe
+// nor a handler that wraps the intake may have other effects.
 //
-// A message becomes dead if its envelope is invalid, or if the consumer has its ID with another payload.
+// Messages keep their order only if describe sets an ordering key, which may be binary, and the handler's
+// subscriber delivers that key in order.
+//
+// A message becomes dead in the intake if its envelope is invalid. It becomes dead without the dead hook if it
+// collides with a different message of the consumer; see docs/throttling.md#share-a-limit.
 func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxstore.Envelope) error) message.NoPublishHandlerFunc {
+	var warned sync.Map // the handlers that have logged logOrderNotKept
 	return func(msg *message.Message) error {
-		key := keyOf(msg)
-		if key.Consumer == consumer { // Accept would skip the message as a duplicate of itself
+		t := newTransfer(store, consumer, msg)
+		if in := &t.opts.Intake; in.HasRow() && in.Consumer == consumer { // Accept would skip the message as a duplicate of itself
 			return fmt.Errorf("throttle: the intake handler and its target are both the consumer %q; give the handler another consumer name", consumer)
 		}
-		ctx := msg.Context()
-		e := outboxstore.FromMessage(message.SubscribeTopicFromCtx(ctx), msg) // an accepted message keeps its ordering key
-		e.Message, e.Tenant, e.IdempotencyKey = msg.CopyWithContext(), key.Tenant, key.IdempotencyKey
-		e.Message.UUID = key.MessageID
 		if describe != nil {
-			if err := describe(&e); err != nil {
+			if err := describe(&t.envelope); err != nil {
 				return err
 			}
 		}
-		if key.IdempotencyKey != "" && e.IdempotencyKey == key.IdempotencyKey && e.Tenant != key.Tenant {
-			// The consumer may have processed the key before it had an intake. With a new ID, only the key can match.
-			byKey := inbox.Key{Consumer: consumer, MessageID: watermill.NewULID(), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey}
-			if duplicate, err := isDuplicate(ctx, store, byKey); duplicate || err != nil {
-				return err
+		t.envelope.OrderingKey = rowformat.StorableKey(t.envelope.OrderingKey)
+		if t.ordered && t.envelope.OrderingKey == "" {
+			if _, logged := warned.LoadOrStore(t.opts.Intake.Consumer, true); !logged {
+				logOrderNotKept.Log(t.logger, t.fields())
 			}
-			e.IdempotencyKey = ""
 		}
-		return accept(ctx, store, inboxstore.Envelope{Consumer: consumer, Envelope: e})
+		return t.commit(msg.Context())
 	}
 }
 
-// keyOf returns the key by which the router has deduplicated msg, or else its UUID.
-func keyOf(msg *message.Message) inbox.Key {
+// A transfer moves one message from an intake to its target.
+type transfer struct {
+	store    inboxstore.Acceptor
+	envelope outboxstore.Envelope
+	opts     delivery.IntakeOptions
+	ordered  bool // the intake receives its broker's messages in order
+	logger   watermill.LoggerAdapter
+}
+
+func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Message) *transfer {
+	ctx, in, stored := msg.Context(), identify(msg), delivery.StoredOf(msg)
+	e := outboxstore.FromMessage(message.SubscribeTopicFromCtx(ctx), msg) // an accepted message keeps its ordering key
+	e.Message, e.Tenant, e.IdempotencyKey = msg.CopyWithContext(), in.Tenant, in.IdempotencyKey
+	e.Message.UUID = cmp.Or(in.MessageID, msg.UUID)
+	t := &transfer{store: store, envelope: e, opts: delivery.IntakeOptions{
+		Target: consumer, Intake: in, KafkaValues: introspect.SaveKafkaValues(ctx), Stored: stored != nil,
+	}}
+	if handler, ok := delivery.RouteIn(ctx).Handler.(throttled.Handler); ok {
+		t.logger, t.ordered = handler.Logger(), handler.KeepsOrder() && (stored == nil || stored.Broker)
+	}
+	t.logger = logline.OrDefault(t.logger)
+	return t
+}
+
+// identify returns the identity by which the router has deduplicated msg, if any.
+func identify(msg *message.Message) rowformat.Intake {
+	in := rowformat.Intake{Consumer: message.HandlerNameFromCtx(msg.Context())}
 	if d := delivery.Of(msg); d != nil && d.Parts() == nil { // only the first part of a split message has the delivery's key
 		if key, ok := d.Confirmed(); ok {
-			return key
+			in = rowformat.Intake{Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey}
 		}
 	}
-	return inbox.Key{MessageID: msg.UUID}
+	if msg.UUID != in.MessageID {
+		in.UUID = []byte(msg.UUID)
+	}
+	return in
 }
 
-func accept(ctx context.Context, store inboxstore.Acceptor, e inboxstore.Envelope) error {
-	insert := store.Accept
-	if !optional.InTransaction(ctx, store.UnitOfWork()) { // leased mode
-		insert = store.AcceptOwn
-	}
-	results, err := insert(ctx, e)
-	if err == nil && results[0].Seq == 0 { // a duplicate of a message that is not stored
-		key := inbox.Key{Consumer: e.Consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
-		if _, err = isDuplicate(ctx, store, key); err == nil {
-			results, err = insert(ctx, e) // its lease may have ended in the meantime
+func (t *transfer) fields() watermill.LogFields {
+	in := t.opts.Intake
+	return watermill.LogFields{"consumer": in.Consumer, "target": t.opts.Target, "topic": t.envelope.Topic, "message_uuid": cmp.Or(in.MessageID, string(in.UUID))}
+}
+
+// commit stores the message in the transaction that marks it as processed by the intake. Otherwise the message
+// could become dead before the intake has the inbox row that its death must delete.
+func (t *transfer) commit(ctx context.Context) error {
+	run, work := delivery.HandlingIn(ctx), t.store.UnitOfWork()
+	if optional.InTransaction(ctx, work) {
+		t.opts.HoldsRow = run.Mode != delivery.InLease
+	} else if run.Mode == delivery.InLease && run.Work == work {
+		t.opts.HoldsRow = run.Defer(func(ctx context.Context) error { return pipeline.Blame(classify(t.accept(ctx))) })
+		if t.opts.HoldsRow {
+			return nil
 		}
 	}
+	return classify(t.accept(ctx))
+}
+
+// classify marks an error of the store. Only an invalid envelope shows that the target has not processed the message.
+func classify(err error) error {
 	switch {
+	case err == nil, errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
+		return err
 	case errors.Is(err, outboxstore.ErrInvalid):
 		return middleware.Permanent(err)
-	case err == nil && results[0].Conflict && results[0].Envelope.Message.UUID == e.Message.UUID:
-		return middleware.Permanent(fmt.Errorf("throttle: %w: consumer %q, ID %q", outboxstore.ErrConflict, e.Consumer, e.Message.UUID))
+	case errors.Is(err, outboxstore.ErrConflict):
+		err = middleware.Permanent(err)
 	}
-	return err
+	return delivery.IntakeError{Err: err}
+}
+
+func (t *transfer) accept(ctx context.Context) error {
+	e, in := t.envelope, &t.opts.Intake
+	if in.IdempotencyKey == "" || e.IdempotencyKey != in.IdempotencyKey || e.Tenant == in.Tenant {
+		return t.insert(ctx, e)
+	}
+	// The target may have received the key under its original tenant. With a new ID, only the key can match.
+	byKey := inbox.Key{Consumer: t.opts.Target, MessageID: watermill.NewULID(), Tenant: in.Tenant, IdempotencyKey: in.IdempotencyKey}
+	switch duplicate, err := isDuplicate(ctx, t.store, byKey); {
+	case err != nil:
+		return err
+	case duplicate: // the store compares the two messages
+		e.Tenant = in.Tenant
+	default:
+		e.IdempotencyKey = in.ScopedKey()
+	}
+	return t.insert(ctx, e)
+}
+
+func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
+	accept := t.store.Accept
+	if !optional.InTransaction(ctx, t.store.UnitOfWork()) {
+		accept = t.store.AcceptOwn
+	}
+	call, envelope := delivery.WithStoreOptions(ctx, t.opts), inboxstore.Envelope{Consumer: t.opts.Target, Envelope: e}
+	results, err := accept(call, envelope)
+	if err == nil && results[0].Seq == 0 { // a duplicate of a message that is not stored
+		key := inbox.Key{Consumer: t.opts.Target, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+		var duplicate bool
+		if duplicate, err = isDuplicate(ctx, t.store, key); err == nil && !duplicate {
+			results, err = accept(call, envelope) // its lease may have ended in the meantime
+		}
+	}
+	if err != nil {
+		return err
+	}
+	switch r := results[0]; {
+	case r.Conflict && r.Envelope.Message.UUID == e.Message.UUID:
+		return fmt.Errorf("throttle: %w: consumer %q, ID %q; if both must run, prefix e.Message.UUID in the function that you pass to Intake, and replay this message; otherwise discard it",
+			outboxstore.ErrConflict, t.opts.Target, e.Message.UUID)
+	case r.Conflict, r.Seq == 0:
+		logSkippedUnverified.Log(t.logger, t.fields().Add(watermill.LogFields{"first_message_uuid": r.Envelope.Message.UUID}))
+	}
+	return nil
 }
 
 // isDuplicate reports whether the key's consumer has processed or accepted the message. It returns

@@ -8,3 +8,18 @@ var logTenantRuleFailed = logline.Error{
 	Detail:  "throttle.Config.PerTenant panicked or returned an invalid rule. This tenant's messages wait, and other tenants continue.",
 	Remedy:  "Return a valid rule for this tenant.",
 }
+
+// logOrderNotKept is logged once for each intake, at its first message without an ordering key.
+var logOrderNotKept = logline.Advisory{
+	Event:   "intake_order_not_kept",
+	Message: "WARNING: intake does not keep the order",
+	Detail:  "The intake's subscriber delivers in order, but the envelope has no ordering key. The throttled consumer can run such messages concurrently and out of order.",
+	Remedy:  "Set e.OrderingKey in the function that you pass to throttle.Intake, for example to the key of the Kafka record.",
+}
+
+var logSkippedUnverified = logline.Advisory{
+	Event:   "intake_duplicate_unverified",
+	Message: "WARNING: intake skipped a possibly different message",
+	Detail:  "The throttled consumer already has this ID or idempotency key. The original's content is no longer stored, or it has another payload and names no intake.",
+	Remedy:  "If several intakes share the consumer, prefix their IDs and keys; see docs/throttling.md#share-a-limit. If this message must run, send it again with a new ID and key.",
+}

@@ -31,6 +31,8 @@ var RiskEvents = []string{
 	"handler_publisher_unused",
 	"inbox_off_for_broker",
 	"inbox_retry_topic_not_subscribed",
+	"intake_duplicate_unverified",
+	"intake_order_not_kept",
 	"isolation_level_ignored",
 	"joiner_missing",
 	"kafka_id_ambiguous",

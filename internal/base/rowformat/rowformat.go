@@ -16,6 +16,7 @@
 //     splitting consumers, claims that have not started, and nil payloads.
 //  4. "reused-" IDs that can be found by the original ID, and a stripped row for every erased message.
 //  5. The ack deadline of the first delivery in the delivery header.
+//  6. A delivery header for messages from an intake, and their scoped idempotency keys.
 //
 // Other packages define these stored values:
 //
@@ -177,6 +178,8 @@ type Origin struct {
 	// AckDeadlineMillis is set if the broker's subscriber cancels deliveries at an ack deadline. The
 	// message's retries then have a time limit too.
 	AckDeadlineMillis int64 `json:"ack_deadline_ms,omitempty"`
+	// Intake is set if throttle.Intake has stored the message.
+	Intake *Intake `json:"intake,omitempty"`
 }
 
 // AddedMetadata returns the metadata entries that subscriber decorators added to a message, encoded
@@ -246,7 +249,7 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 			h.Metadata = append(h.Metadata, [2][]byte{[]byte(key), []byte(value)})
 		}
 	}
-	if origin.Broker || IsRetryQueue(queue) || msg.UUID != id || h.Metadata != nil {
+	if origin.Broker || origin.Intake != nil || IsRetryQueue(queue) || msg.UUID != id || h.Metadata != nil {
 		encoded, _ := json.Marshal(h) // cannot fail for these types
 		text[headerKey] = string(encoded)
 	}

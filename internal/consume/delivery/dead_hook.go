@@ -60,6 +60,12 @@ func isUncommitted(err error) bool {
 	return errors.As(err, new(UncommittedError)) || dialect.Aborted(err) || txmark.SaysAborted(fmt.Sprint(err))
 }
 
+// An IntakeError fails an intake that cannot tell whether its target has the message.
+type IntakeError struct{ Err error }
+
+func (e IntakeError) Error() string { return e.Err.Error() }
+func (e IntakeError) Unwrap() error { return e.Err }
+
 // A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
 type Doubt string
 
@@ -67,7 +73,27 @@ type Doubt string
 const (
 	DoubtExpired     Doubt = "an expired lease does not show that the handler failed"
 	DoubtUncommitted Doubt = "the handler returned nil or made another call after it had left its transaction unusable"
+	DoubtIntake      Doubt = "the throttled consumer may already have this message"
 )
+
+// doubtOf returns the doubt about a run that has returned err, or "".
+func doubtOf(err error) Doubt {
+	switch {
+	case isUncommitted(err):
+		return DoubtUncommitted
+	case errors.As(err, new(IntakeError)):
+		return DoubtIntake
+	}
+	return ""
+}
+
+// Doubt returns the doubt about the handler's latest failed run, or "". It does not depend on the application's
+// middlewares, which can replace that run's error.
+func (d *Delivery) Doubt() Doubt {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.doubt
+}
 
 // Explain adds d to the error of a dead message. It comes first, because a long error is truncated.
 func (d Doubt) Explain(cause error) error {

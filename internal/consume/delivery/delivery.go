@@ -36,9 +36,6 @@ type Delivery struct {
 	Shortened atomic.Bool
 	// FailureLogged is set once a failure of the handler has been logged.
 	FailureLogged atomic.Bool
-	// Uncommitted is set if the latest failed run of the handler has an error that [isUncommitted]. The application's
-	// middlewares can replace that error.
-	Uncommitted atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
@@ -64,6 +61,7 @@ type Delivery struct {
 	parts   []string  // see Parts
 	firstID *string   // see IsFirst
 	result  Result
+	doubt   Doubt // see Doubt
 
 	correlationID    string // see NoteCorrelationID
 	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID

@@ -97,7 +97,7 @@ func (d *Delivery) Leave(err error) {
 			r.Outcome, r.Cause = Failed, err
 			r.PassedOn = true // a deduplicating middleware would drop the retry
 			if !inbox.Transient(err) {
-				d.Uncommitted.Store(isUncommitted(err))
+				d.doubt = doubtOf(err)
 			}
 		} else if r.Outcome != Duplicate {
 			r.Outcome = Handled

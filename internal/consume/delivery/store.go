@@ -110,7 +110,7 @@ type BeginOptions struct {
 // because the call must pass through the application's wrappers, whose signatures cannot change.
 // The store's exported method reads them and passes them on as arguments.
 type StoreOptions interface {
-	Details | FindOptions | BeginOptions
+	Details | FindOptions | BeginOptions | IntakeOptions
 }
 
 type storeOptionsKey struct{}

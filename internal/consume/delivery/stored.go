@@ -16,6 +16,7 @@ import (
 type Stored struct {
 	rowformat.Origin
 	Key         inbox.Key
+	Topic       string
 	OrderingKey string
 	// Claim is the store's lease on the row.
 	Claim inbox.Claim

@@ -4,6 +4,8 @@ package throttled
 import (
 	"context"
 
+	"github.com/ThreeDotsLabs/watermill"
+
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -19,6 +21,13 @@ type Router struct {
 // Register makes the router treat the subscribing handler as the throttled consumer. ok is false if
 // the router's call of Subscribe has already returned.
 type Register func(consumer string) (r Router, ok bool)
+
+// Handler describes the handler of an intake. The router's deliveries have it as their Route.Handler.
+type Handler interface {
+	Logger() watermill.LoggerAdapter
+	// KeepsOrder reports whether the handler receives a broker's messages in order, or each key in order.
+	KeepsOrder() bool
+}
 
 type key struct{}
 

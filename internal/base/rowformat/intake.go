@@ -1,0 +1,46 @@
+package rowformat
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// Intake identifies a message as a handler of throttle.Intake received it. The intake's consumer has an inbox row
+// with this identity, except while the message is dead.
+type Intake struct {
+	Consumer string `json:"consumer"`
+	// MessageID is empty if the intake has no inbox row. Consumer is then the name of its handler.
+	MessageID      string `json:"id,omitempty"`
+	Tenant         string `json:"tenant,omitempty"`
+	IdempotencyKey string `json:"key,omitempty"`
+	// UUID is the message's UUID in the intake, if that differs from MessageID.
+	UUID []byte `json:"broker_uuid,omitempty"`
+	// Hooked is set if the dead hook had committed under the intake's name. That record can be purged once the
+	// message has left the intake.
+	Hooked bool `json:"hooked,omitempty"`
+}
+
+// HasRow reports whether the intake deduplicates. in may be nil.
+func (in *Intake) HasRow() bool { return in != nil && in.MessageID != "" }
+
+// Key returns the key of the intake's inbox row.
+func (in *Intake) Key() inbox.Key {
+	return inbox.Key{Consumer: in.Consumer, MessageID: in.MessageID, Tenant: in.Tenant, IdempotencyKey: in.IdempotencyKey}
+}
+
+// HookKey returns the key of the inbox row that records the dead hook under the intake's name.
+func (in *Intake) HookKey() inbox.Key {
+	key := in.Key()
+	key.Consumer = DeadHookConsumer(key.Consumer)
+	return key
+}
+
+// ScopedKey returns the idempotency key with which the message is stored under another tenant. That tenant's
+// other messages can have equal keys, so the result names the intake and the original tenant. It omits a
+// service prefix, because adding a prefix must not change the key.
+func (in *Intake) ScopedKey() string {
+	name := in.Consumer[strings.LastIndex(in.Consumer, "/")+1:]
+	return StorableKey("(intake " + strconv.QuoteToASCII(name) + ", tenant " + strconv.QuoteToASCII(in.Tenant) + ") " + in.IdempotencyKey)
+}
