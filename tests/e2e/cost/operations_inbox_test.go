@@ -113,6 +113,18 @@ var inboxOperations = []operation{
 		equal(1, must(f.in.DiscardDead(ctx, f.seq(ctx, e.Message.UUID, inbox.StateDead))).Changed)
 		equal("test", must(f.in.ReadEdited(ctx, f.seq(ctx, e.Message.UUID, inbox.StateEdited))).By)
 	}},
+	{"inbox: bury and replay a message from an intake", func(ctx context.Context, f *fixture) {
+		e := f.accepted()
+		opts := delivery.IntakeOptions{Target: e.Consumer, Stored: true, HoldsRow: true, Intake: rowformat.Intake{Consumer: "intake", MessageID: f.id(), IdempotencyKey: f.id()}}
+		seq := must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Seq
+		equal(inboxstore.AlreadyAccepted, must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Outcome)
+		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) {
+			check(keys[0].Claim.(delivery.IntakeClaim).Return(ctx, func() error { return nil }))
+			check(f.in.Bury(ctx, dead(keys[0])))
+		})
+		equal(1, must(f.in.ReplayDead(ctx, seq)).Changed)
+		equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
+	}},
 	{"inbox: retry and replay a broker's message", func(ctx context.Context, f *fixture) {
 		key := f.key()
 		f.postpone(fromBroker(ctx), key, "")

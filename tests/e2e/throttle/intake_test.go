@@ -30,7 +30,7 @@ func byMetadata(cfg router.SubscriberConfig) router.SubscriberConfig {
 }
 
 func TestB18_IntakeKeepsTheRoutersKey(t *testing.T) {
-	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "leased": {Mode: router.Leased}, "shared": {Batch: 5}} {
+	for name, cfg := range intakeModes {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, dialect.SQLite)
 			h := s.harness(throttle.Config{PerTenant: each(throttle.Rule{Starts: 1})}, s.record)

@@ -1,0 +1,111 @@
+package throttle
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+)
+
+func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
+	inEachMode(t, func(t *testing.T, s *site, cfg router.SubscriberConfig) {
+		p, prefix := newShop(s), ""
+		p.intake("capture", cfg, nil)
+		p.intake("payout", cfg, func(e *outboxstore.Envelope) error {
+			e.Message.UUID, e.IdempotencyKey = prefix+e.Message.UUID, prefix+e.IdempotencyKey
+			return nil
+		})
+		s.accept(envelopes("", "", "posted", 1))
+		require.NoError(t, p.Deliver("capture", order("same", "", "a"), order("payload", "", "b"), order("metadata", "", "c"), order("first", "", "d")))
+		p.fail(errDeclined, "capture", order("dead", "", "e"))
+		before := len(s.started())
+
+		require.NoError(t, p.Deliver("payout", order("same", "", "a")))
+		for _, msg := range []*message.Message{
+			withPayload(order("payload", "", "b"), "other"), order("metadata", "", "other"), order("key", "", "d"),
+			withPayload(order("dead", "", "e"), "other"), withPayload(order("posted0", "", "f"), "other"),
+		} {
+			require.ErrorIs(t, p.Deliver("payout", msg), outboxstore.ErrConflict)
+		}
+		require.Len(t, p.Dead(), 6)
+		for _, row := range p.Dead()[1:] {
+			require.Contains(t, row.LastError, "the dead hook did not run")
+			require.Contains(t, row.LastError, "prefix e.Message.UUID")
+		}
+		require.Len(t, p.refunds, 1)
+
+		prefix = "payout/"
+		require.Equal(t, 6, p.replayAll())
+		require.NoError(t, p.Advance(0))
+		require.ElementsMatch(t, []string{"dead", "payout/payload", "payout/metadata", "payout/key", "payout/dead", "payout/posted0"}, s.started()[before:])
+	})
+}
+
+func TestB18_IntakesThatSetTheTenantKeepSeparateKeys(t *testing.T) {
+	p := newShop(newSite(t, dialect.SQLite))
+	p.intake("capture", router.SubscriberConfig{}, setTenant)
+	p.intake("payout", router.SubscriberConfig{}, setTenant)
+	p.intake("plain", router.SubscriberConfig{}, nil)
+	long := strings.Repeat("x", outboxstore.MaxText)
+	require.NoError(t, p.Deliver("capture", order("1", "", long)))
+	require.NoError(t, p.Deliver("payout", order("2", "", long)))
+	require.NoError(t, p.Deliver("plain", order("3", "", "y")))
+	require.ErrorIs(t, p.Deliver("payout", order("4", "", "y")), outboxstore.ErrConflict)
+	require.Equal(t, []string{"1", "2", "3"}, p.started())
+}
+
+func TestB18_IntakeWarnsOfOrderAndUnverifiedDuplicates(t *testing.T) {
+	s := newSite(t, dialect.SQLite)
+	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, watermill.NopLogger{})
+	s.exec("INSERT INTO inbox_messages (consumer, message_id) VALUES ('charge', 'purged')")
+	s.serve(router.Config{}, func(r *router.Router) {
+		for name, ordered := range map[string]router.Switch{"ordered": router.On, "unordered": router.Off} {
+			r.AddConsumerHandler(name, name, router.Configure(broker, router.SubscriberConfig{Ordered: ordered}), throttle.Intake(s.inbox, consumer, nil))
+		}
+	})
+	require.NoError(t, broker.Publish("unordered", message.NewMessage("1", nil)))
+	require.NotContains(t, s.log.String(), "intake_")
+	require.NoError(t, broker.Publish("ordered", message.NewMessage("1", nil), message.NewMessage("2", nil), message.NewMessage("purged", nil)))
+	require.Equal(t, 1, s.log.Count("error", "intake_order_not_kept"), s.log)
+	require.Equal(t, 1, s.log.Count("error", "intake_duplicate_unverified"), s.log)
+	require.Equal(t, 2, s.count("shop_stored"))
+}
+
+func TestB18_HandlerGetsTheMessageOfTheBroker(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		var received []*message.Message
+		h := s.harness(oneAtATime, func(msg *message.Message) error {
+			received = append(received, msg.Copy())
+			return errUnavailable
+		})
+		h.Router.AddConsumerHandler("billing", "payments", h.Subscriber, throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
+			e.OrderingKey = "\x00\xff" + e.Message.UUID
+			return nil
+		}))
+		sent := map[string]*message.Message{"nil": message.NewMessage("nil", nil), "empty": message.NewMessage("empty", []byte{})}
+		sent["nil"].Metadata.Set("\xfe", strings.Repeat("\x00\xff", outboxstore.MaxMetadata/2-1))
+		sent["empty"].Metadata.Set("k", strings.Repeat("x", outboxstore.MaxMetadata-1))
+		require.ErrorIs(t, h.Deliver("payments", sent["nil"], sent["empty"]), errUnavailable)
+		require.Equal(t, 2, s.giveUpAll())
+		require.Equal(t, 2, s.replayAll())
+		require.ErrorIs(t, h.Advance(0), errUnavailable)
+		require.Len(t, received, 4)
+		for _, msg := range received {
+			require.Equal(t, sent[msg.UUID].Payload, msg.Payload)
+			require.True(t, maps.Equal(sent[msg.UUID].Metadata, msg.Metadata), msg.UUID)
+		}
+
+		large := message.NewMessage("large", nil)
+		large.Metadata.Set("k", strings.Repeat("\xff", outboxstore.MaxMetadata))
+		require.ErrorIs(t, h.Deliver("payments", large), outboxstore.ErrInvalid)
+	})
+}

@@ -1,0 +1,192 @@
+package throttle
+
+import (
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	wmmiddleware "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/ThreeDotsLabs/watermill/pubsub/gochannel"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+)
+
+func TestB18_DeathBehindAnIntakeFreesTheIDAndKey(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		p, tenants := newShop(s), 0
+		p.intake("billing", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
+			tenants++ // only the intake can recognize a key
+			e.Tenant = strconv.Itoa(tenants)
+			return nil
+		})
+		for name, kill := range map[string]func(...*message.Message){
+			"permanent": func(list ...*message.Message) { p.fail(errDeclined, "billing", list...) },
+			"attempts": func(list ...*message.Message) {
+				p.fail(errUnavailable, "billing", list...)
+				p.failure = errUnavailable
+				require.ErrorIs(t, p.Advance(time.Minute), errUnavailable)
+				p.failure = nil
+			},
+			"bulk": func(list ...*message.Message) {
+				p.fail(errUnavailable, "billing", list...)
+				require.Equal(t, len(list), p.giveUpAll())
+			},
+			"single": func(list ...*message.Message) {
+				for _, msg := range list {
+					p.fail(errUnavailable, "billing", msg)
+					require.Equal(t, 1, p.giveUpAll())
+				}
+			},
+		} {
+			payment := func(id, key string) *message.Message { return order(name+id, name, key) }
+			before := len(s.started())
+			kill(payment("1", "x"), payment("2", "y"), payment("3", "z"))
+			require.NoError(t, p.Deliver("billing", payment("4", "x"), payment("2", "y")))
+			require.Equal(t, 1, p.replayAll(), name)
+			require.NoError(t, p.Deliver("billing", payment("5", "z"), payment("1", "x")))
+			require.Equal(t, []string{name + "4", name + "2", name + "3"}, s.started()[before:])
+			require.Zero(t, p.replayAll())
+		}
+	})
+}
+
+func TestB18_KeyOfADeadMessageOutlivesTheRetention(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		p := newShop(s)
+		p.intake("billing", router.SubscriberConfig{}, setTenant)
+		p.fail(errDeclined, "billing", order("1", "", "x"), order("2", "", "x"))
+		require.Len(t, p.refunds, 1)
+		require.Equal(t, "x", p.refunds[0].IdempotencyKey)
+		require.NoError(t, p.Deliver("billing", order("3", "", "x")))
+		s.await(func() bool {
+			_, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
+			return err == nil && s.count("inbox_messages WHERE consumer = 'billing'") == 0
+		})
+		require.Zero(t, p.replayAll())
+		require.Zero(t, s.count("inbox_messages WHERE consumer = 'billing'"), "a skipped replay reserves nothing")
+		require.Equal(t, []string{"3"}, s.started())
+	})
+}
+
+func TestB18_SkippedDuplicateDoesNotKeepTheKeyOfADeadMessage(t *testing.T) {
+	inEachMode(t, func(t *testing.T, s *site, cfg router.SubscriberConfig) {
+		p := newShop(s)
+		p.intake("billing", cfg, nil)
+		posted := envelopes("", "", "posted", 1)
+		posted[0].IdempotencyKey = "x"
+		s.accept(posted)
+		p.fail(errUnavailable, "billing", order("posted0", "", "x"))
+		require.Equal(t, 1, p.giveUpAll())
+		require.NoError(t, p.Deliver("billing", order("2", "", "x")))
+		require.Equal(t, []string{"2"}, s.started())
+	})
+}
+
+func TestB18_DeadHookCommitsOnceAcrossBothNames(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		p, rejection := newShop(s), error(nil)
+		p.intake("billing", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
+			e.Tenant, e.Message.UUID = "free", "billing/"+e.Message.UUID
+			return rejection
+		})
+		reject := func(msg *message.Message) {
+			rejection = errDeclined
+			require.ErrorIs(t, p.Deliver("billing", msg), errDeclined)
+			rejection = nil
+		}
+
+		reject(order("1", "", "x"))
+		require.Equal(t, 1, p.replayAll())
+		p.failure = errUnavailable
+		require.ErrorIs(t, p.Advance(0), errUnavailable)
+		s.await(func() bool {
+			_, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
+			return err == nil && s.count("inbox_messages WHERE consumer = '(dead hook)/billing'") == 0
+		})
+		require.ErrorIs(t, p.Advance(time.Minute), errUnavailable)
+		require.Len(t, p.refunds, 1, "after a replay and a purge")
+
+		reject(order("2", "", "y"))
+		p.fail(errDeclined, "billing", order("3", "", "y"))
+		require.Len(t, p.refunds, 2, "first in the intake")
+
+		p.fail(errDeclined, "billing", order("4", "", "z"))
+		reject(order("5", "", "z"))
+		require.Len(t, p.refunds, 3, "first in the target")
+		require.Len(t, p.Dead(), 5)
+	})
+}
+
+func TestB18_DeathDoesNotRestoreTheFailuresOfTheIntake(t *testing.T) {
+	p, rejection := newShop(newSite(t, dialect.SQLite)), errUnavailable
+	p.intake("billing", router.SubscriberConfig{}, func(*outboxstore.Envelope) error { return rejection })
+	require.ErrorIs(t, p.Deliver("billing", order("1", "", "x")), errUnavailable)
+	rejection, p.failure = nil, errDeclined
+	require.ErrorIs(t, p.Advance(time.Minute), errDeclined)
+	failing, err := p.inbox.Failing(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Empty(t, failing)
+}
+
+type publishFunc func(*message.Message) error
+
+func (f publishFunc) Publish(_ string, messages ...*message.Message) error { return f(messages[0]) }
+func (publishFunc) Close() error                                           { return nil }
+
+// The requeued message reaches the intake before its original is dead.
+func TestB18_ImmediateRequeueFromTheDeadLetterTopicRuns(t *testing.T) {
+	inEachMode(t, func(t *testing.T, s *site, cfg router.SubscriberConfig) {
+		broker := gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{})
+		var calls, requeues atomic.Int32
+		returned := make(chan struct{})
+		requeue := publishFunc(func(msg *message.Message) error {
+			n := requeues.Add(1)
+			err := broker.Publish(msg.Metadata[wmmiddleware.PoisonedTopicKey], msg.Copy())
+			switch n {
+			case 1:
+				select {
+				case <-returned:
+				case <-t.Context().Done():
+				}
+			case 2:
+				close(returned)
+			}
+			return err
+		})
+		s.serve(router.Config{DeadLetter: router.DeadLetter{Topic: "poison", Publisher: requeue}, Retry: router.Retry{Tries: 1}}, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "payments", router.Configure(broker, cfg), throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
+				e.Message.UUID = "billing/" + e.Message.UUID
+				return nil
+			}))
+			r.AddConsumerHandler(consumer, consumer, s.subscriber(s.inbox, oneAtATime), func(msg *message.Message) error {
+				if calls.Add(1) == 1 {
+					return errUnavailable
+				}
+				return s.record(msg)
+			})
+		})
+		require.NoError(t, broker.Publish("payments", message.NewMessage("1", nil)))
+		require.Equal(t, []string{"billing/1"}, s.awaitStarts(1))
+		require.Zero(t, s.replayAll())
+	})
+}
+
+func TestB18_FailedPublishToTheDeadLetterTopicKeepsTheIntakesRecord(t *testing.T) {
+	s, broker := newSite(t, dialect.SQLite), gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{})
+	broken := publishFunc(func(*message.Message) error { return errUnavailable })
+	s.serve(router.Config{DeadLetter: router.DeadLetter{Topic: "poison", Publisher: broken}, Retry: router.Retry{Pauses: []time.Duration{time.Hour}}}, func(r *router.Router) {
+		r.AddConsumerHandler("billing", "payments", broker, throttle.Intake(s.inbox, consumer, nil))
+		r.AddConsumerHandler(consumer, consumer, s.subscriber(s.inbox, oneAtATime), func(*message.Message) error { return errUnavailable })
+	})
+	require.NoError(t, broker.Publish("payments", message.NewMessage("1", nil)))
+	s.await(func() bool { return s.count("shop_stored WHERE state = 'accepted' AND rejections = 1") == 1 })
+	require.Equal(t, 1, s.count("inbox_messages WHERE consumer = 'billing'"))
+}
