@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
@@ -75,15 +76,25 @@ func (r *Router) recordNewNames(ctx context.Context) error {
 // application has not said whose they are. It must not record the handler's new name.
 func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	r, p := h.router, &h.plan
-	if _, inTables := r.store.names.(*inboxstore.Store); !inTables || h.former == nil || p.spec.cfg.Consumer != "" || p.name != p.consumer {
+	if _, inTables := r.store.names.(*inboxstore.Store); !inTables || h.former == nil || p.formerName != p.spec.name || p.name != p.consumer {
+		return nil
+	}
+	if _, throttled := r.hasHandlerOf(p.formerName); throttled { // the rows belong to this service
 		return nil
 	}
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
 	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, p.formerName},
 		sqlrun.Column[bool])
-	if slices.Contains(found, true) {
-		logUnprefixedRows.Log(h.startupLogger(), watermill.LogFields{"consumer": p.consumer, "former": p.formerName})
+	hasRows, fields := slices.Contains(found, true), watermill.LogFields{"consumer": p.consumer, "former": p.formerName}
+	if h.former.throttled { // earlier releases start this handler in strict mode too
+		if hasRows {
+			logline.Advisory(logUnprefixedRows).Log(h.startupLogger(), fields)
+		}
+		return nil
+	}
+	if hasRows {
+		logUnprefixedRows.Log(h.startupLogger(), fields)
 	}
 	return r.unchecked(h.logger, logUnprefixedRows, err)
 }
@@ -119,6 +130,7 @@ func (h *handler) recordName(ctx context.Context) (err error) {
 type formerName struct {
 	router           *Router
 	consumer, former string
+	throttled        bool
 
 	recorded atomic.Bool // the store has the time of the rename
 
@@ -140,7 +152,12 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	if hasRows, err := f.mayHaveRows(ctx); !hasRows {
 		return false, err
 	}
-	return r.store.names.SeenFormerly(ctx, key, f.former)
+	seen, err := r.store.names.SeenFormerly(ctx, key, f.former)
+	if !seen || !f.throttled {
+		return seen, err
+	}
+	intake, err := f.mayBeIntakeOf(ctx, key)
+	return !intake && err == nil, err
 }
 
 // mayHaveRows reports whether the inbox may still have rows under the consumer's former name. Once

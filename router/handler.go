@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,10 +70,17 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 	h.plan.byKey = h.plan.transport.Records || h.keyOrders.Load() == 1 // several subscriptions to a queue compete for its messages
+	if spec.throttled != "" {
+		if h.plan.formerName, err = h.throttledFormerName(ctx); err != nil && r.isClosing() {
+			return errClosedMeanwhile
+		} else if err != nil {
+			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttled, err)
+		}
+	}
 	h.resolved.Store(true)
 	p := &h.plan
 	if p.inbox && p.formerName != "" && r.store.names != nil {
-		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName}
+		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName, throttled: spec.throttled != ""}
 	}
 	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
 		return err

@@ -148,6 +148,9 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 		if !p.inbox {
 			continue
 		}
+		if name := spec.throttledConsumer(); name != "" && name != p.consumer { // Router.claim checks that name
+			continue
+		}
 		if first, taken := handlers[p.consumer]; taken {
 			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q, so they would skip each other's messages; give each handler a unique SubscriberConfig.Consumer", first, spec.name, p.consumer))
 		}

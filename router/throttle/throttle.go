@@ -94,6 +94,9 @@ type subscriber struct {
 	db                *sqlrun.Runner
 }
 
+// ThrottledConsumer tells the router's startup checks the consumer, before Subscribe is called.
+func (s *subscriber) ThrottledConsumer() string { return s.cfg.Consumer }
+
 // Subscribe implements [message.Subscriber].
 func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	router, ok := throttled.Join(ctx, s.cfg.Consumer)

@@ -1,0 +1,89 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// throttledFormerName returns the former name of a throttled consumer, or "".
+//
+// If the consumer is "service/handler" or "handler", the other name can be its former name or its intake.
+// An intake has processed every message that it has stored, so its rows must not count as duplicates.
+// The consumer therefore keeps a recorded rename, but records a new rename only to "service/handler",
+// and only before it has any message.
+func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
+	r, p := h.router, &h.plan
+	former := p.formerName
+	defaultName, bare := rowformat.ResolveConsumer(r.cfg.naming(p.spec.name, ""))
+	if p.consumer == defaultName {
+		former = bare
+	}
+	if former == "" || !p.inbox || r.store.names == nil {
+		return p.formerName, nil
+	}
+	ctx, cancel := r.checkContext(ctx)
+	defer cancel()
+	if recorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker}); recorded || err != nil {
+		return former, err
+	}
+	if inUse, _ := r.hasHandlerOf(former); inUse || p.consumer != defaultName {
+		return "", nil
+	}
+	if found, err := r.mayHaveMessages(ctx, p.consumer); found || err != nil {
+		return "", optional.IgnoreUnsupported(err)
+	}
+	return former, nil
+}
+
+// mayHaveMessages reports whether a consumer without a recorded rename may have a message in any state.
+func (r *Router) mayHaveMessages(ctx context.Context, consumer string) (bool, error) {
+	hasRows, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{consumer, rowformat.RenameMarker, consumer}, sqlrun.Column[bool])
+	if err != nil || slices.Contains(hasRows, true) || r.store.backlog == nil {
+		return true, err
+	}
+	backlog, err := r.store.backlog.Backlog(ctx) // a dead message has no inbox row
+	return slices.ContainsFunc(backlog, func(b inboxstore.Backlog) bool { return b.Consumer == consumer }), err
+}
+
+// hasHandlerOf reports whether the consumer has a registered or running handler, and whether that is throttled.
+func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
+	r.mu.Lock()
+	specs := slices.Clone(r.registered)
+	for h := range r.handlers {
+		specs = append(specs, h.plan.spec)
+	}
+	r.mu.Unlock()
+	for _, spec := range specs {
+		target := spec.throttledConsumer()
+		if name, _ := rowformat.ResolveConsumer(r.cfg.naming(spec.name, cmp.Or(target, spec.cfg.Consumer))); name == consumer {
+			found, throttled = true, throttled || target != ""
+		}
+	}
+	return found, throttled
+}
+
+// throttledConsumer returns the handler's throttled consumer, or "". A wrapper can hide that consumer until
+// the handler subscribes.
+func (s handlerSpec) throttledConsumer() string {
+	for _, layer := range unwrap.Layers(s.subscriber()) {
+		if sub, ok := layer.(interface{ ThrottledConsumer() string }); ok {
+			return sub.ThrottledConsumer()
+		}
+	}
+	return s.throttled
+}
+
+// mayBeIntakeOf reports whether the former name may be the intake that has stored the message. An intake's
+// row precedes the rename only if the throttled consumer's row does too.
+func (f *formerName) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
+	key.Claim = nil // so that an accepted row counts
+	return f.router.store.names.SeenFormerly(ctx, key, f.consumer)
+}
