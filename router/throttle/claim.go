@@ -144,7 +144,7 @@ func (c *claim) readRates(ctx context.Context, tenants []*tenant) error {
 func (c *claim) save(ctx context.Context, stored consumerRow) error {
 	r := &c.row
 	if c.total.changed() {
-		r.used, r.startedAt, r.spareWorkers = c.total.used, c.rateTime, c.request.Workers-c.total.started
+		r.used, r.startedAt, r.spareWorkers = c.total.stored(), c.rateTime, c.request.Workers-c.total.started
 	}
 	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 && (*r != stored || c.now-r.limitedAt > time.Second.Microseconds()) {
 		r.limitName, r.limitedAt = limitNames[limit], c.now
@@ -167,8 +167,8 @@ func (c *claim) saveRates(ctx context.Context) error {
 	for _, t := range c.tenants {
 		if t.rule.Starts > 0 && t.changed() {
 			// Rounding up to a minute spares most updates a change of the index.
-			refilled := time.UnixMicro(c.rateTime).Add(t.until(t.rule.burst()))
-			rates = append(rates, rate{t.name, t.used, refilled.Truncate(time.Minute).Add(time.Minute).UnixMicro()})
+			refilled := time.UnixMicro(c.rateTime).Add(t.until(t.rule.burst() + t.excess))
+			rates = append(rates, rate{t.name, t.stored(), refilled.Truncate(time.Minute).Add(time.Minute).UnixMicro()})
 		}
 	}
 	if len(rates) == 0 {

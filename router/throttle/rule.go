@@ -45,21 +45,43 @@ func (r Rule) perSecond() float64 { return float64(r.Starts) / cmp.Or(r.Per, tim
 
 func (r Rule) burst() float64 { return cmp.Or(float64(r.Burst), 1+r.perSecond()/10) }
 
+// excess returns the part of the stored starts that exceeds the burst. Above one start, it rounds the stored
+// starts up. Each claim would otherwise lose its unused fraction of a start, and with it up to half the rate.
+func (r Rule) excess(stored float64) float64 {
+	const roundingError = 1e-6
+	if excess := math.Ceil(stored-roundingError) - r.burst(); excess > 1 {
+		return excess
+	}
+	return max(0, stored-r.burst())
+}
+
 // usage is the part of a rule that the consumer, or a tenant, uses at the time of a claim. Its rate is a
 // token bucket. The bucket counts starts instead of time, so that a changed rule applies immediately.
 type usage struct {
 	rule    Rule
 	running int     // leased rows
-	used    float64 // starts that the rate has not refilled
+	used    float64 // starts that the rate has not refilled, up to the burst
+	excess  float64 // further such starts, which a version of the rule with a larger burst has allowed
 	started int     // by this claim
 	rewound bool    // the clock has gone back, so the stored time must be replaced
 }
 
-// restore continues from the used starts that were stored some microseconds ago.
-func (u *usage) restore(used float64, elapsed int64) {
+// restore continues from the used starts that were stored some microseconds ago. The excess does not delay
+// this rule. It stays stored, or each start would refill the larger burst of another replica.
+func (u *usage) restore(stored float64, elapsed int64) {
 	u.rewound = elapsed < 0
-	u.used = max(0, min(used, u.rule.burst())-float64(max(0, elapsed))/1e6*u.rule.perSecond())
+	left := stored - float64(max(0, elapsed))/1e6*u.rule.perSecond()
+	if left <= 0 || u.rule.Starts == 0 {
+		u.used, u.excess = 0, 0
+		return
+	}
+	excess := u.rule.excess(stored)
+	refilled := math.Floor(max(0, excess-left)) // the next claim would credit a fraction to this rule
+	u.used, u.excess = max(0, left-excess), excess-refilled
 }
+
+// stored returns the value from which the next claim restores the usage.
+func (u *usage) stored() float64 { return u.used + u.excess }
 
 func (u *usage) changed() bool { return u.started > 0 || u.rewound }
 

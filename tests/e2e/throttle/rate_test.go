@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -142,4 +143,34 @@ func TestB18_MetricCountsReachedLimits(t *testing.T) {
 	require.Empty(t, reached())
 	s.accept(envelopes("a", "", "b", 1))
 	require.Equal(t, []string{"consumer=charge,limit=tenant_rate"}, reached())
+}
+
+func TestB18_SmallerBurstDoesNotRefillALargerBurst(t *testing.T) {
+	for name, limits := range map[string]func(throttle.Rule) throttle.Config{
+		"total":  func(r throttle.Rule) throttle.Config { return throttle.Config{Total: r} },
+		"tenant": func(r throttle.Rule) throttle.Config { return throttle.Config{PerTenant: each(r)} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onEachDatabase(t, func(t *testing.T, s *site) {
+				replica := func(burst int) *routertest.Harness {
+					s.inbox = s.newInbox()
+					return s.harness(limits(throttle.Rule{Starts: 1, Per: time.Hour, Burst: burst}), s.record)
+				}
+				bursty, smooth := replica(6), replica(0)
+				elapse := func(d time.Duration) {
+					s.exec(fmt.Sprintf("UPDATE shop_stored_throttles SET started_at = started_at - %d", d.Microseconds()))
+					s.exec(fmt.Sprintf("UPDATE shop_stored_rates SET started_at = started_at - %[1]d, expires_at = expires_at - %[1]d", d.Microseconds()))
+				}
+				s.accept(envelopes("a", "", "a", 20))
+				require.NoError(t, bursty.Advance(0))
+				elapse(61 * time.Minute)
+				require.NoError(t, smooth.Advance(0))
+				require.Len(t, s.started(), 6+1)
+				require.Zero(t, s.count(fmt.Sprintf("shop_stored_rates WHERE expires_at - started_at < %d", (5*time.Hour).Microseconds())), "a purge would refill the burst")
+				elapse(150 * time.Minute)
+				require.NoError(t, bursty.Advance(0))
+				require.Len(t, s.started(), 6+3)
+			})
+		})
+	}
 }
