@@ -138,8 +138,10 @@ func (s *subscriber) checkTables(ctx context.Context) error {
 		return errors.New("throttle: its tables or indexes are missing; run `watermill-inbox migrate throttle`, or call migrate.Throttle")
 	}
 	for _, table := range optional.ThrottleTables() {
-		if err := table.Check(ctx, s.db.Work()); err != nil {
+		if err := table.Check(ctx, s.db.Work()); errors.Is(err, errors.ErrUnsupported) {
 			return fmt.Errorf("throttle: cannot use its tables (%w); run `watermill-inbox migrate throttle`, and grant the privileges that `watermill-inbox check` prints", err)
+		} else if err != nil {
+			return fmt.Errorf("throttle: check the tables: %w", err)
 		}
 	}
 	return nil

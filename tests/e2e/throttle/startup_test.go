@@ -106,3 +106,19 @@ func TestB18_LimitsHoldBehindAWrapperAndAServiceName(t *testing.T) {
 	require.ErrorIs(t, h.Advance(time.Second), fixture.ErrPlanned)
 	require.Equal(t, []string{"a0", "a1"}, s.started())
 }
+
+func TestB18_TimeoutIsNotAMissingMigration(t *testing.T) {
+	s := newSite(t, dialect.Postgres)
+	tx, err := s.db.Begin()
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tx.Rollback()) }()
+	_, err = tx.Exec("LOCK TABLE shop_stored_rates")
+	require.NoError(t, err)
+	s.db.SetMaxOpenConns(2) // the router gets the connection with the timeout
+	s.exec("SET statement_timeout = '1s'")
+	err = s.startupError(func(r *router.Router, sub message.Subscriber) {
+		r.AddConsumerHandler(consumer, consumer, sub, s.record)
+	})
+	require.Error(t, err)
+	require.NotRegexp(t, "migrate|grant", err.Error())
+}
