@@ -12,7 +12,7 @@ import (
 
 // This file implements replay and giveUp of retries_transitions.go for a page of messages, with the
 // statements of bulk.sql. A page takes the same locks as its messages would individually, and has the
-// same result as changing them in order of their row numbers.
+// same result as changing them in order of their row numbers. An intake's inbox rows are changed one at a time.
 
 // hasBulk reports whether n messages are changed with the statements of bulk.sql.
 func (s *inPlace) hasBulk(n int) bool {

@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
@@ -81,9 +82,12 @@ func (s handlerSpec) throttledConsumer() string {
 	return s.throttled
 }
 
-// mayBeIntakeOf reports whether the former name may be the intake that has stored the message. An intake's
-// row precedes the rename only if the throttled consumer's row does too.
+// mayBeIntakeOf reports whether the former name may be the intake that has stored the message. An earlier
+// release does not record the intake. An intake's row precedes the rename only if the throttled consumer's row does too.
 func (f *formerName) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
+	if d := delivery.In(ctx); d != nil && d.Stored != nil && d.Stored.Intake != nil {
+		return d.Stored.Intake.Consumer == f.former, nil
+	}
 	key.Claim = nil // so that an accepted row counts
 	return f.router.store.names.SeenFormerly(ctx, key, f.consumer)
 }

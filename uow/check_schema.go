@@ -64,7 +64,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		return fmt.Errorf("the tables are at version %d, but a required table or column is missing (%w); %s; %s", *version, err, remedy, others)
 	case missing:
 		return fmt.Errorf("the tables do not exist (%w); %s", err, remedy)
-	case err != nil && w.Class(err) == dialect.Other:
+	case err != nil && ctx.Err() == nil && w.Class(err) == dialect.Other:
 		return fmt.Errorf("the tables could not be checked (does dialect %s match this database?): %w", w.dialect.Name, err)
 	case err != nil:
 		return fmt.Errorf("the tables could not be checked: %w", err)
