@@ -22,10 +22,12 @@ type job struct {
 	failures        int           // runs that fail before a run succeeds
 	permanent       bool          // each failure makes the message dead
 	scheduled       bool          // not due within the sequence
+	intake          bool          // arrives from a broker, with an idempotency key
 
 	state          inbox.State // accepted, dead, handled or canceled
 	runs, attempts int         // a replay resets attempts
 	running        bool
+	died           bool // at least once, so the dead hook commits
 	withdrawing    bool // a call of Cancel or Erase has not returned yet
 	overtaken      bool // during that call, which must therefore cancel the message
 	erased         bool // canceled by Erase, which also accepts a delivery that has started
@@ -130,7 +132,7 @@ func (m *throttleModel) finish(j *job) (err error) {
 		err = errInjected
 	}
 	if j.state != inbox.StateCanceled {
-		j.state = next
+		j.state, j.died = next, j.died || next == inbox.StateDead
 	}
 	m.logf("    finish %s: %s", j.id, j.state)
 	return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -20,12 +21,15 @@ type throttleStep struct {
 	name   string
 	choice int   // selects the replica and the message
 	jobs   []job // to accept
+	intake bool  // the jobs arrive from a broker
 	starts int   // to wait for afterward
 }
 
 var throttleOperations = map[string]func(*throttleSystem, throttleStep) error{
 	"accept":        (*throttleSystem).accept,
 	"accept again":  (*throttleSystem).acceptAgain,
+	"resend":        (*throttleSystem).resend,
+	"requeue":       (*throttleSystem).requeueDead,
 	"cancel":        (*throttleSystem).cancel,
 	"postpone":      (*throttleSystem).postpone,
 	"advance":       (*throttleSystem).advance,
@@ -65,26 +69,69 @@ func (j *job) envelope() inboxstore.Envelope {
 	return inboxstore.Envelope{Consumer: throttledConsumer, Envelope: e}
 }
 
+// delivery returns j as a broker's message with the given ID.
+func (j *job) delivery(id string) *message.Message {
+	msg := message.NewMessage(id, []byte("{}"))
+	msg.Metadata = message.Metadata{"id": j.id, "key": "payment " + j.id}
+	return msg
+}
+
+// accept stores the messages in order, directly or through the intake.
 func (s *throttleSystem) accept(step throttleStep) error {
 	var envelopes []inboxstore.Envelope
+	var deliveries []*message.Message
 	s.locked(func() {
 		for _, j := range step.jobs {
 			j.id, j.state = strconv.Itoa(len(s.jobs)), inbox.StateAccepted
 			if j.tenant != "" { // a new tenant replaces an erased tenant
 				j.tenant += strconv.Itoa(s.erasures[j.tenant])
 			}
-			s.logf("    %s: tenant %q, key %q, scheduled: %t", j.id, j.tenant, j.key, j.scheduled)
-			s.jobs, envelopes = append(s.jobs, &j), append(envelopes, j.envelope())
+			if j.intake = step.intake; j.intake {
+				j.key = strings.Replace(j.key, "2", binaryText, 1) // Accept takes only text
+				deliveries = append(deliveries, j.delivery(j.id))
+			} else {
+				envelopes = append(envelopes, j.envelope())
+			}
+			s.logf("    %s: tenant %q, key %q, scheduled: %t, intake: %t", j.id, j.tenant, j.key, j.scheduled, j.intake)
+			s.jobs = append(s.jobs, &j)
 		}
 	})
 	_, err := s.replica(step).inbox.AcceptOwn(s.ctx, envelopes...)
+	for _, msg := range deliveries {
+		err = errors.Join(err, s.replica(step).broker.deliver(msg, false))
+	}
+	return err
+}
+
+// resend sends the intake two duplicates of each message that cannot die, whether it waits, runs or has finished.
+func (s *throttleSystem) resend(step throttleStep) (err error) {
+	source := s.replica(step).broker
+	for _, j := range s.jobs {
+		if j.intake && j.failures == 0 {
+			err = errors.Join(err, source.deliver(j.delivery(j.id), false), source.deliver(j.delivery("copy of "+j.id), false))
+		}
+	}
+	return err
+}
+
+// requeueDead redelivers the dead messages that came through the intake.
+func (s *throttleSystem) requeueDead(step throttleStep) error {
+	rows, err := s.replica(step).inbox.ListDead(s.ctx, inboxstore.DeadFilter{})
+	for _, row := range rows {
+		if j := s.job(row.Envelope.Message.UUID); j.intake {
+			s.locked(func() { s.replay(j) })
+			err = errors.Join(err, s.replica(step).broker.deliver(j.delivery(j.id), false))
+		}
+	}
 	return err
 }
 
 // acceptAgain sends a duplicate of a finished message.
 func (s *throttleSystem) acceptAgain(step throttleStep) error {
 	j := s.target(step, func(j *job) bool { return !j.unfinished() })
-	_, err := s.replica(step).inbox.AcceptOwn(s.ctx, j.envelope())
+	e := j.envelope()
+	e.OrderingKey = strings.Replace(e.OrderingKey, binaryText, "2", 1)
+	_, err := s.replica(step).inbox.AcceptOwn(s.ctx, e)
 	return err
 }
 

@@ -17,6 +17,7 @@ import (
 
 type throttleConfig struct {
 	Mode                           router.Mode
+	Intake                         string // see intakeModes
 	Replicas, Workers, MaxAttempts int
 	Total                          throttle.Rule
 	Tenants                        map[string]throttle.Rule // by the name without its number
@@ -83,11 +84,11 @@ func TestThrottleRecordsFailureDuringReschedule(t *testing.T) {
 }
 
 func drawThrottleSteps(t *rapid.T) []throttleStep {
-	steps := []throttleStep{{name: "accept", jobs: drawJobs(t, 14), starts: index(t, 6)}}
+	steps := []throttleStep{{name: "accept", jobs: drawJobs(t, 7)}, {name: "accept", jobs: drawJobs(t, 7), intake: true, starts: index(t, 6)}}
 	for _, name := range drawDistinct(t, slices.Sorted(maps.Keys(throttleOperations)), len(throttleOperations)) {
-		step := throttleStep{name: name, choice: index(t, 60), jobs: drawJobs(t, 5), starts: index(t, 3)}
+		step := throttleStep{name: name, choice: index(t, 60), jobs: drawJobs(t, 5), intake: oneIn(t, 3), starts: index(t, 3)}
 		if steps = append(steps, step); name == "drain" { // the remaining operations need messages
-			steps = append(steps, throttleStep{name: "accept", jobs: step.jobs})
+			steps = append(steps, throttleStep{name: "accept", jobs: step.jobs, intake: step.intake})
 		}
 	}
 	return steps
@@ -99,6 +100,7 @@ func drawThrottleConfig(t *rapid.T) throttleConfig {
 		Total:      drawRule(t, 2),
 		Tenants:    map[string]throttle.Rule{"": drawRule(t, 1), "a": drawRule(t, 1), "b": drawRule(t, 1)},
 		ClaimDelay: pick(t, 0, time.Millisecond),
+		Intake:     pick(t, intakeModes...),
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
@@ -60,8 +61,9 @@ type throttleSystem struct {
 }
 
 type throttleReplica struct {
-	inbox *inboxstore.Store
-	stop  func() error
+	inbox  *inboxstore.Store
+	broker *broker
+	stop   func() error
 }
 
 // runThrottled runs a sequence on an empty database. It returns the violations, with the history.
@@ -111,7 +113,7 @@ func (s *throttleSystem) launch(replica *throttleReplica) error {
 		return err
 	}
 	r, err := router.New(router.Config{
-		Inbox: replica.inbox,
+		Inbox: replica.inbox, OnDead: writeHookEffect,
 		Retry: router.Retry{Pauses: []time.Duration{5 * time.Millisecond}, MaxAttempts: s.cfg.MaxAttempts},
 		// No lease expires, so a leaked slot makes the sequence stuck.
 		Accepted: inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond, Lease: 10 * time.Minute},
@@ -120,13 +122,31 @@ func (s *throttleSystem) launch(replica *throttleReplica) error {
 		return err
 	}
 	r.AddConsumerHandler(throttledConsumer, throttledConsumer, router.Configure(sub, router.SubscriberConfig{Mode: s.cfg.Mode}), s.handle)
+	replica.broker = newBroker()
+	r.AddConsumerHandler(capture, capture, configureIntake(replica.broker, s.cfg.Intake), throttle.Intake(replica.inbox, throttledConsumer, s.describe))
 	var process system
 	replica.stop = process.stop
 	return process.launch(r.Run, r.Running())
 }
 
+func (s *throttleSystem) describe(e *outboxstore.Envelope) error {
+	s.locked(func() {
+		want := s.job(idOf(e.Message)).envelope()
+		e.Tenant, e.OrderingKey, e.DueAt = want.Tenant, want.OrderingKey, want.DueAt
+	})
+	return nil
+}
+
+// hookEffects is added to a message's number, to tell the effect of its dead hook from that of its handler.
+const hookEffects = 1000
+
+func writeHookEffect(ctx context.Context, dead inbox.Dead) error {
+	n, err := strconv.Atoi(dead.MessageID)
+	return errors.Join(err, writeEffect(ctx, hookEffects+n))
+}
+
 func (s *throttleSystem) handle(msg *message.Message) error {
-	j := s.start(msg.UUID)
+	j := s.start(strings.TrimPrefix(msg.UUID, "copy of "))
 	select {
 	case <-time.After(j.work):
 	case <-msg.Context().Done():
@@ -187,6 +207,11 @@ func (s *throttleSystem) checkStored() error {
 		}
 		if j.state == inbox.StateHandled && s.cfg.Mode != router.Leased {
 			want = append(want, j.id)
+		}
+		n, _ := strconv.Atoi(j.id)
+		// Cancel and Erase can finish a message between its last failure and the transaction of its death.
+		if hook := strconv.Itoa(hookEffects + n); j.died && (j.state != inbox.StateCanceled || slices.Contains(effects, hook)) {
+			want = append(want, hook)
 		}
 	}
 	slices.Sort(effects)

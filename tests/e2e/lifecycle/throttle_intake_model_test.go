@@ -1,0 +1,224 @@
+package lifecycle_test
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+const (
+	capture, payout = "capture", "payout" // the intakes of the throttled consumer
+	viaAccept       = "Accept"            // the source of a message that passes no intake
+
+	intakeAttempts, crashLimit = 2, 5 // failures and expired leases until a message is dead
+
+	runPermanent runResult = "fails permanently"
+)
+
+// command is a message as its producer sends it.
+type command struct {
+	source, id, key string
+	commandContent
+}
+
+type commandContent struct {
+	payload string // "nil" stands for a nil payload
+	tenant  string // in the metadata
+	trace   string // in the metadata, and possibly binary
+}
+
+// commandName is an ID or an idempotency key under a consumer's name.
+type commandName struct{ consumer, id, key string }
+
+func commandNames(consumer, id, key string) []commandName {
+	if key == "" {
+		return []commandName{{consumer: consumer, id: id}}
+	}
+	return []commandName{{consumer: consumer, id: id}, {consumer: consumer, key: key}}
+}
+
+func (c command) sourceNames() []commandName { return commandNames(c.source, c.id, c.key) }
+
+func shareName(a, b []commandName) bool {
+	return slices.ContainsFunc(a, func(name commandName) bool { return slices.Contains(b, name) })
+}
+
+// storedCommand is a message of the throttled consumer, or a retrying or dead message of an intake.
+// Without a consumer, it is only the deduplication record of a skipped message.
+type storedCommand struct {
+	command
+	consumer, storedID string
+	names              []commandName // at its source, and at its consumer
+	state              inbox.State   // accepted, dead, handled or canceled
+	attempts, crashes  int
+	replayed           bool
+}
+
+func (r *storedCommand) String() string  { return r.consumer + "/" + r.storedID }
+func (r *storedCommand) throttled() bool { return r.consumer == throttledConsumer }
+func (r *storedCommand) pending() bool   { return r.throttled() && r.state == inbox.StateAccepted }
+func (r *storedCommand) dead() bool      { return r.state == inbox.StateDead }
+func (r *storedCommand) finished() bool {
+	return r.state == inbox.StateHandled || r.state == inbox.StateCanceled
+}
+
+// intakeModel predicts whether a message behind an intake runs. throttleModel checks when it runs.
+type intakeModel struct {
+	cfg         intakeConfig
+	counts      coverage
+	prefixed    bool             // describe prefixes the IDs and keys of payout
+	stored      []*storedCommand // in the order of their rows
+	compensated []commandName
+
+	runs, effects, hooks []string
+}
+
+func (m *intakeModel) where(match func(*storedCommand) bool) []*storedCommand {
+	return slices.DeleteFunc(slices.Clone(m.stored), func(r *storedCommand) bool { return !match(r) })
+}
+
+func (m *intakeModel) first(match func(*storedCommand) bool) *storedCommand {
+	return append(m.where(match), nil)[0]
+}
+
+func (m *intakeModel) row(consumer, id string) *storedCommand {
+	return m.first(func(r *storedCommand) bool { return r.consumer == consumer && r.storedID == id })
+}
+
+func (m *intakeModel) remove(r *storedCommand) {
+	m.stored = m.where(func(other *storedCommand) bool { return other != r })
+}
+
+// store replaces the consumer's message with the same ID.
+func (m *intakeModel) store(r *storedCommand) {
+	m.remove(m.row(r.consumer, r.storedID))
+	r.state, m.stored = inbox.StateAccepted, append(m.stored, r)
+}
+
+// holder returns the message that reserves any of the names. A dead message or an intake's retry reserves none.
+func (m *intakeModel) holder(names []commandName) *storedCommand {
+	return m.first(func(r *storedCommand) bool { return (r.pending() || r.finished()) && shareName(r.names, names) })
+}
+
+// retrying reports whether r is unfinished and has failed, possibly before a replay. A duplicate is never retried.
+func (m *intakeModel) retrying(r *storedCommand) bool {
+	return r.state == inbox.StateAccepted && (r.attempts+r.crashes > 0 || r.replayed) && (r.throttled() || m.holder(r.names) == nil)
+}
+
+// described returns c as a message of the throttled consumer.
+func (m *intakeModel) described(c command) *storedCommand {
+	id, key := c.id, c.key
+	if m.prefixed && c.source == payout {
+		id, key = withPrefix(id), withPrefix(key)
+	} else if m.cfg.SetsTenant {
+		key = "" // private to the intake
+	}
+	return &storedCommand{command: c, consumer: throttledConsumer, storedID: id, names: append(c.sourceNames(), commandNames(throttledConsumer, id, key)...)}
+}
+
+func withPrefix(name string) string {
+	if name == "" {
+		return ""
+	}
+	return payout + ":" + name
+}
+
+// deliver passes a broker's message to its intake, where describe has the given result.
+func (m *intakeModel) deliver(c command, describe runResult) {
+	r := &storedCommand{command: c, consumer: c.source, storedID: c.id, names: c.sourceNames()}
+	m.store(r)
+	m.runIntake(r, describe)
+}
+
+func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
+	next := m.described(r.command)
+	sameID, rival := m.row(throttledConsumer, next.storedID), m.holder(next.names)
+	if sameID != nil && (!sameID.dead() || !sameID.replaceableBy(r.command)) {
+		rival = sameID
+	}
+	switch original := m.holder(r.names); {
+	case original != nil:
+		m.counts["duplicate of "+string(original.state)]++
+	case describe != runSucceeds:
+		m.counts["describe "+string(describe)]++
+		m.fail(r, describe == runPermanent)
+		return
+	case rival == nil:
+		if sameID != nil {
+			m.counts["replace a dead message"]++
+		}
+		m.store(next)
+	case rival.differsFrom(r.command):
+		m.counts["collision"]++
+		r.state = inbox.StateDead
+		return
+	default:
+		m.counts["identical content"]++
+		if !rival.pending() { // the duplicate of a finished message is finished too
+			m.stored = append(m.stored, &storedCommand{command: r.command, names: r.names, state: inbox.StateHandled})
+		}
+	}
+	m.remove(r)
+}
+
+// replaceableBy reports whether other, with the ID of the dead message c, is its redelivery. Only a different
+// message from another intake is not.
+func (c command) replaceableBy(other command) bool {
+	return c.source == other.source || c.source == viaAccept || !c.differsFrom(other)
+}
+
+func (c command) differsFrom(other command) bool {
+	if c.source == viaAccept {
+		return c.payload != other.payload
+	}
+	return c.key != other.key || c.commandContent != other.commandContent // the key is in the metadata
+}
+
+func (m *intakeModel) runHandler(r *storedCommand, result runResult) {
+	if r.crashes >= crashLimit {
+		m.counts["dead after crashes"]++
+		r.state = inbox.StateDead
+		return
+	}
+	m.counts["handler "+string(result)]++
+	m.runs = append(m.runs, formatRun(r.storedID, r.key, r.commandContent))
+	if result != runSucceeds {
+		m.fail(r, result != runFails || m.cfg.DeadLetterTopic)
+		return
+	}
+	r.state, m.effects = inbox.StateHandled, append(m.effects, r.String())
+}
+
+func formatRun(id, key string, content commandContent) string {
+	return fmt.Sprintf("%s %q %q", id, key, content)
+}
+
+// fail counts an attempt. A death commits the hook, unless the hook is recorded for any of the message's names.
+func (m *intakeModel) fail(r *storedCommand, final bool) {
+	if r.attempts++; !final && r.attempts < intakeAttempts {
+		return
+	}
+	if r.state = inbox.StateDead; shareName(r.names, m.compensated) {
+		m.counts["second death"]++
+	} else {
+		m.hooks = append(m.hooks, r.String())
+	}
+	// The intake and the target each record a death that is new to them.
+	for _, names := range [][]commandName{r.sourceNames(), r.names[len(r.sourceNames()):]} {
+		if !shareName(names, m.compensated) {
+			m.compensated = append(m.compensated, names...)
+		}
+	}
+}
+
+// replay reports whether the dead message r becomes pending.
+func (m *intakeModel) replay(r *storedCommand) bool {
+	if m.holder(r.names) != nil {
+		m.counts["replay of a duplicate"]++
+		return false
+	}
+	r.attempts, r.crashes, r.replayed = 0, 0, true
+	m.store(r)
+	return true
+}

@@ -1,0 +1,66 @@
+package lifecycle_test
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A few random sequences can miss a rule, and they stop at the first violation.
+func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
+	t.Parallel()
+	do := func(name string) intakeStep { return intakeStep{name: name} }
+	run := func(result runResult) intakeStep { return intakeStep{name: "run", result: result} }
+	send := func(source, id, key, payload string) intakeStep {
+		return intakeStep{name: "deliver", command: command{source, id, key, commandContent{payload: payload, tenant: id}}}
+	}
+	failing := func(step intakeStep) intakeStep { step.describe = runFails; return step }
+	first, sameKey, sameID := send(capture, "1", "k", "{}"), send(capture, "2", "k", "other"), send(capture, "1", "k", "other")
+	succeed, fail, decline := run(runSucceeds), run(runFails), run(runPermanent)
+	binary := first
+	binary.command.trace = binaryText
+
+	type steps = []intakeStep
+	plain, tenants := intakeConfig{}, intakeConfig{SetsTenant: true}
+	scenarios := map[string]struct {
+		cfg   intakeConfig
+		steps steps
+	}{
+		"reserved until processed":     {tenants, steps{first, sameID, sameKey, fail, sameID, sameKey, succeed, sameID, sameKey}},
+		"reserved when canceled":       {tenants, steps{first, do("cancel"), sameID, sameKey}},
+		"duplicate reserves nothing":   {plain, steps{first, sameKey, decline, sameKey}},
+		"freed by a permanent error":   {tenants, steps{first, decline, sameID, decline, sameKey}},
+		"freed by the last attempt":    {plain, steps{first, fail, fail, sameKey}},
+		"freed by a swallowed error":   {plain, steps{first, run(runIgnored), sameKey}},
+		"freed by the topic":           {intakeConfig{DeadLetterTopic: true}, steps{first, fail, first}},
+		"freed by crashes":             {plain, steps{first, do("crash loop"), sameKey}},
+		"freed by GiveUp":              {plain, steps{first, fail, do("give up"), sameKey}},
+		"freed by GiveUpAll":           {plain, steps{first, fail, do("give up all"), sameKey}},
+		"reserved by each replay":      {tenants, steps{first, decline, do("replay"), sameKey, decline, do("replay all"), sameKey, decline, do("edit"), sameKey}},
+		"replay of a duplicate":        {tenants, steps{first, decline, sameKey, do("replay"), do("replay all"), succeed, do("edit")}},
+		"bulk replay of one key":       {tenants, steps{first, decline, sameKey, decline, do("replay all")}},
+		"hook in the intake first":     {tenants, steps{failing(first), failing(do("retry intake")), do("replay"), decline}},
+		"hook in the target first":     {tenants, steps{first, decline, failing(sameKey), failing(do("retry intake"))}},
+		"death after an intake retry":  {plain, steps{failing(first), do("retry intake"), decline, first}},
+		"colliding ID":                 {plain, steps{first, send(payout, "1", "", "other"), do("prefix"), do("replay")}},
+		"colliding key":                {plain, steps{first, send(payout, "2", "k", "{}"), do("prefix"), do("replay")}},
+		"colliding dead ID":            {plain, steps{first, decline, send(payout, "1", "k", "other")}},
+		"colliding canceled tombstone": {plain, steps{send(capture, "1", "k", "nil"), do("cancel"), send(payout, "1", "k", "other")}},
+		"replay after a prefixed copy": {plain, steps{send(payout, "1", "k", "{}"), decline, do("prefix"), do("redeliver"), succeed, do("replay")}},
+		"colliding accepted ID":        {plain, steps{{name: "accept", command: first.command}, succeed, sameID}},
+		"identical content":            {plain, steps{first, do("fan out")}},
+		"private key":                  {tenants, steps{first, send(payout, "2", "k", "other")}},
+		"nil and empty payloads":       {plain, steps{send(capture, "1", "", "nil"), send(capture, "2", "", ""), decline, do("replay all")}},
+		"binary metadata":              {plain, steps{binary, decline, do("edit")}},
+	}
+	db := newDatabase(newThrottleDatabase(t, "sqlite"))
+	for i, name := range slices.Sorted(maps.Keys(scenarios)) {
+		t.Run(name, func(t *testing.T) {
+			s := scenarios[name]
+			s.cfg.Intake = intakeModes[i%len(intakeModes)]
+			require.NoError(t, runIntakes(t.Context(), db, s.cfg, coverage{}, s.steps...))
+		})
+	}
+}
