@@ -19,8 +19,8 @@ type sqlIntakes struct {
 	dedup *sqlDedup
 }
 
-// release deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it.
-// in is nil if the message has passed no intake.
+// release deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
+// except in [byCopy]. in is nil if the message has passed no intake.
 func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	if !in.HasRow() {
 		return nil

@@ -3,15 +3,17 @@ package inboxstore
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"go.opentelemetry.io/otel"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
@@ -63,8 +65,17 @@ func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelope
 		return q.sqlQueue.appendStored(ctx, consumer, envelopes)
 	}
 	e := envelopes[0]
-	if err := q.checkSameID(ctx, e.Message); err != nil {
+	known, err := q.findPredecessor(ctx, e.Message.UUID) // first, because the append would replace a dead row
+	switch {
+	case err != nil:
 		return nil, err
+	case known == nil:
+	case q.isRedelivery(e.Message, known):
+		return []outboxstore.Result{{Outcome: outboxstore.AlreadyEnqueued, Envelope: e, Seq: known.seq}}, q.dropOwnRow(ctx)
+	default:
+		if err := q.checkCollision(e.Message, known.message, known.origin.Intake); err != nil {
+			return nil, err
+		}
 	}
 	origin, err := q.origin(ctx)
 	if err != nil {
@@ -75,16 +86,21 @@ func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelope
 	switch {
 	case err != nil:
 		return nil, err
-	case results[0].Outcome == outboxstore.Enqueued:
-		results[0].Envelope.Message = e.Message
-		return results, nil
+	case results[0].Outcome != outboxstore.Enqueued:
+		return results, q.skip(ctx, e, &results[0])
+	case known != nil && known.message.UUID != e.Message.UUID: // a replay of that row would run the message again
+		err = q.db.Borrowed(func(ctx context.Context) error {
+			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(known.seq))
+			return err
+		})(ctx)
 	}
-	return results, q.skip(ctx, e.Message, &results[0])
+	results[0].Envelope.Message = e.Message
+	return results, wrap("accept", err)
 }
 
 func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
-	if q.opts.Stored && in.HasRow() {
+	if q.opts.MayBeHooked && in.HasRow() {
 		state, _, err := q.dedup.find(ctx, in.HookKey())
 		if in.Hooked = handled(state); err == nil && !in.Hooked {
 			in.Hooked, err = q.dedup.hookedFormerly(ctx, in.Consumer, in.Key())
@@ -96,42 +112,87 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 	return rowformat.Origin{Intake: &in, KafkaValues: q.opts.KafkaValues}, nil
 }
 
-// checkSameID examines the unprocessed row that has the ID of msg. It precedes the append, which replaces a dead row.
-func (q intakeQueue) checkSameID(ctx context.Context, msg *message.Message) error {
-	var state, metadata string
-	var payload []byte
-	found, err := q.db.Row(ctx, q.sql.findUnprocessed, []any{q.opts.Target, msg.UUID}, &state, &payload, &metadata)
-	if err != nil || !found {
-		return wrap("accept", err)
+// findPredecessor is like findUnprocessed. It also finds the message if it became dead before the intake prefixed its IDs.
+func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, error) {
+	in := &q.opts.Intake
+	known, err := q.findUnprocessed(ctx, id)
+	if known != nil || err != nil || !in.HasRow() || in.Sibling || in.MessageID == id {
+		return known, err
 	}
-	stored, origin := rowformat.Parse(q.opts.Target, msg.UUID, payload, metadata)
-	if state == recordLeased && origin.Intake.HasRow() && q.isSameMessage(origin.Intake) { // see [claim.Return]
-		return fmt.Errorf("inboxstore: consumer %q has not finished its last attempt: %w", q.opts.Target, inbox.ErrInFlight)
+	if known, err = q.findUnprocessed(ctx, in.MessageID); known == nil || known.state != recordDead || !q.isSameMessage(known.origin.Intake) {
+		return nil, err
 	}
-	return q.checkCollision(msg, stored, origin.Intake)
+	return known, nil
 }
 
-// skip completes r, the result for the duplicate msg. r.Conflict stays set only if the payloads have the same ID or
-// the original has passed no intake.
-func (q intakeQueue) skip(ctx context.Context, msg *message.Message, r *outboxstore.Result) error {
-	original, id := r.Envelope.Message.Copy(), r.Envelope.Message.UUID
+// findUnprocessed returns the target's unprocessed row with the given ID, or nil.
+func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, error) {
+	var r record
+	var payload []byte
+	found, err := q.db.Row(ctx, q.sql.findUnprocessed, []any{q.opts.Target, id}, &r.seq, &r.state, &payload, &r.stored)
+	if err != nil || !found {
+		return nil, wrap("accept", err)
+	}
+	r.message, r.origin = rowformat.Parse(q.opts.Target, id, payload, r.stored)
+	return &r, nil
+}
+
+// isRedelivery implements [delivery.IntakeOptions.KeepIdentical]. A requeue from a dead-letter topic is a new delivery.
+func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
+	switch {
+	case !q.opts.KeepIdentical || !q.isSameMessage(known.origin.Intake):
+		return false
+	case q.opts.KafkaValues != "":
+		return introspect.IsSavedRecord(introspect.WithKafkaValues(context.Background(), q.opts.KafkaValues), known.origin.KafkaValues)
+	}
+	return bytes.Equal(msg.Payload, known.message.Payload) && !isDeadLetter(msg)
+}
+
+// skip completes r, the result for the duplicate e. r.Conflict stays set only if the original has passed no intake,
+// or if this intake has given two messages the same ID.
+func (q intakeQueue) skip(ctx context.Context, e outboxstore.Envelope, r *outboxstore.Result) error {
+	msg, original, id := e.Message, r.Envelope.Message.Copy(), r.Envelope.Message.UUID
 	from := rowformat.Decode(q.opts.Target, original).Intake
 	if err := q.checkCollision(msg, original, from); err != nil {
 		return err
 	}
-	if from != nil && id != msg.UUID || from.HasRow() && q.isSameMessage(from) {
+	if err := q.checkReturning(ctx, id, from); err != nil {
+		return err
+	}
+	if from != nil && id != msg.UUID || q.isSameMessage(from) {
 		r.Conflict = false
 	}
+	if e.IdempotencyKey == "" || e.IdempotencyKey == r.Envelope.IdempotencyKey {
+		if state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: q.opts.Target, MessageID: id}); err != nil || state == stateProcessed {
+			return wrap("accept", err) // the message and its key stay duplicates
+		}
+	}
+	return q.dropOwnRow(ctx)
+}
+
+// checkReturning returns [delivery.ErrReturning] if the original is ending, and has given up its row in the intake.
+func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from *rowformat.Intake) error {
+	if !from.HasRow() {
+		return nil
+	}
+	if original, err := q.findUnprocessed(ctx, originalID); original == nil || original.state == recordPending {
+		return err
+	}
+	if !q.isSameMessage(from) { // otherwise this delivery has inserted that row
+		if state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID}); err != nil || state != "" {
+			return wrap("accept", err)
+		}
+	}
+	return delivery.ErrReturning
+}
+
+// dropOwnRow deletes a duplicate's inbox row in the intake. No death would delete that row, so it would keep an ID or
+// key that is free in the target.
+func (q intakeQueue) dropOwnRow(ctx context.Context) error {
 	if !q.opts.HoldsRow {
 		return nil
 	}
-	// If the original becomes dead, that does not delete the duplicate's inbox row, which would keep its ID and key.
-	return wrap("accept", q.db.Borrowed(func(ctx context.Context) error {
-		if state, err := q.dedup.inboxState(ctx, q.opts.Target, id); err != nil || state == stateProcessed {
-			return err
-		}
-		return q.intakes.release(ctx, &q.opts.Intake)
-	})(ctx))
+	return wrap("accept", q.db.Borrowed(func(ctx context.Context) error { return q.intakes.release(ctx, &q.opts.Intake) })(ctx))
 }
 
 // checkCollision returns an error if original is a different message from another intake. from may be nil.
@@ -139,37 +200,33 @@ func (q intakeQueue) checkCollision(msg, original *message.Message, from *rowfor
 	if from == nil || q.isSameIntake(from) || hasSameContent(msg, original) {
 		return nil
 	}
-	shared := "ID"
-	if original.UUID != msg.UUID {
-		shared = "idempotency key"
-	}
-	return collisionError(fmt.Sprintf("inboxstore: consumer %q has a different message with this %s, %q from the intake %q; "+
-		"if both must run, prefix e.Message.UUID and any e.IdempotencyKey in the function that you pass to throttle.Intake, and replay this message; otherwise discard it",
-		q.opts.Target, shared, original.UUID, from.Consumer))
+	return delivery.CollisionError{Target: q.opts.Target, Original: original.UUID, Intake: from.Consumer, Kind: outboxstore.ErrConflict}
 }
-
-// collisionError matches [outboxstore.ErrConflict], whose text names the outbox.
-type collisionError string
-
-func (e collisionError) Error() string { return string(e) }
-func (collisionError) Unwrap() error   { return outboxstore.ErrConflict }
 
 func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
 	former, _ := q.dedup.renames.Load(q.opts.Intake.Consumer)
 	return other.Consumer == q.opts.Intake.Consumer || former == other.Consumer
 }
 
+// isSameMessage reports whether other, which may be nil, names the inbox row of this delivery.
 func (q intakeQueue) isSameMessage(other *rowformat.Intake) bool {
-	return q.isSameIntake(other) && other.MessageID == q.opts.Intake.MessageID
+	return other.HasRow() && q.isSameIntake(other) && other.MessageID == q.opts.Intake.MessageID
 }
 
-// hasSameContent ignores the metadata that a redelivery or the append has added.
+// hasSameContent ignores the metadata that a redelivery, a dead-letter topic or the append has added.
 func hasSameContent(msg, stored *message.Message) bool {
 	given, kept := transport.StableMetadata(msg.Metadata), transport.StableMetadata(stored.Metadata)
-	for _, key := range append([]string{delivery.CorrelationKey}, otel.GetTextMapPropagator().Fields()...) {
-		if _, own := given[key]; !own {
-			delete(kept, key)
+	tracing := append([]string{delivery.CorrelationKey}, otel.GetTextMapPropagator().Fields()...)
+	deadLetter := isDeadLetter(msg) || isDeadLetter(stored)
+	added := func(key, _ string) bool {
+		if slices.Contains(tracing, key) {
+			return deadLetter || msg.Metadata[key] == ""
 		}
+		return deadLetter && (strings.HasSuffix(key, "_poisoned") || strings.HasPrefix(key, "_watermill") || strings.HasPrefix(key, "amqp."))
 	}
+	maps.DeleteFunc(given, added)
+	maps.DeleteFunc(kept, added)
 	return bytes.Equal(msg.Payload, stored.Payload) && (msg.Payload == nil) == (stored.Payload == nil) && maps.Equal(given, kept)
 }
+
+func isDeadLetter(msg *message.Message) bool { return msg.Metadata[middleware.PoisonedTopicKey] != "" }

@@ -94,7 +94,7 @@ func (s *sqlQueue) appendStored(ctx context.Context, consumer string, envelopes 
 		results, err = s.of(consumer).Append(ctx, envelopes...)
 	}
 	if err == nil {
-		err = s.hideErased(ctx, results)
+		err = s.hideErased(ctx, consumer, results)
 	}
 	if err != nil {
 		return nil, wrap("accept", err)
@@ -132,10 +132,11 @@ func (s *sqlQueue) appendRenamed(ctx context.Context, consumer, former string, e
 
 // hideErased corrects the Accept results for duplicates of erased messages, and of canceled
 // messages whose content is purged. The empty payload would otherwise be reported as a conflict.
-func (s *sqlQueue) hideErased(ctx context.Context, results []outboxstore.Result) error {
+func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []outboxstore.Result) error {
 	var rows facts
 	for _, r := range results {
-		if r.Conflict && len(r.Envelope.Message.Payload) == 0 {
+		// A row that still names its intake has its content.
+		if msg := r.Envelope.Message; r.Conflict && len(msg.Payload) == 0 && rowformat.Decode(consumer, msg.Copy()).Intake == nil {
 			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
 		}
 	}

@@ -53,7 +53,7 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(opts.MessageID, key.MessageID)
 	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
 	if in := failed.origin.Intake; in.HasRow() {
-		if h.intake = in; d.IdempotencyKey == in.ScopedKey() {
+		if h.intake = in; in.Scoped {
 			h.dead.IdempotencyKey = in.IdempotencyKey
 		}
 	}
@@ -131,7 +131,7 @@ func (h *deadHook) keys() (keys []inbox.Key) {
 		}
 		keys = append(keys, key)
 	}
-	if h.intake != nil {
+	if h.intake != nil && !h.intake.Sibling {
 		keys = append(keys, h.intake.HookKey())
 	}
 	return keys

@@ -73,7 +73,7 @@ func (p intakeReturner) Publish(topic string, messages ...*message.Message) erro
 	msg := messages[0].CopyWithContext()
 	delivery.CopyOptions(msg, messages[0])
 	msg.UUID = cmp.Or(string(stored.Intake.UUID), stored.Intake.MessageID, msg.UUID)
-	msg.Metadata.Set(middleware.PoisonedTopicKey, stored.Topic)
+	msg.Metadata.Set(middleware.PoisonedTopicKey, cmp.Or(stored.Intake.Topic, stored.Topic))
 	publish := func() error { return p.Publisher.Publish(topic, msg) }
 	if claim, ok := stored.Claim.(delivery.IntakeClaim); ok {
 		return claim.Return(msg.Context(), publish)

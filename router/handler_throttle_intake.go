@@ -4,10 +4,16 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
+
+var _ throttled.Handler = (*handler)(nil)
 
 // Logger implements [throttled.Handler].
 func (h *handler) Logger() watermill.LoggerAdapter { return h.logger }
+
+// Service implements [throttled.Handler].
+func (h *handler) Service() string { return h.router.cfg.Service }
 
 // KeepsOrder implements [throttled.Handler].
 func (h *handler) KeepsOrder() bool {

@@ -151,9 +151,9 @@ STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.
 -- part: other_id
 ({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
 
--- Returns the state, payload and metadata of a stored message, unless it is processed. It runs in the
--- transaction of an intake.
+-- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
+-- It runs in the transaction of an intake.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: find_unprocessed
-SELECT state, payload, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2 AND state <> 'processed';
+SELECT seq, state, payload, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2 AND state <> 'processed';

@@ -170,10 +170,10 @@ UNION ALL
 SELECT consumer, message_id, metadata FROM inbox_stored AS o
 WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name})) AND {other_id o};
 
--- Returns the state, payload and metadata of a stored message, unless it is processed. It runs in the
--- transaction of an intake.
+-- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
+-- It runs in the transaction of an intake.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: find_unprocessed
-SELECT state, payload, metadata FROM {stored_by_id s.consumer = $1::text AND s.message_id BETWEEN $2::text AND $2::text}
+SELECT seq, state, payload, metadata FROM {stored_by_id s.consumer = $1::text AND s.message_id BETWEEN $2::text AND $2::text}
 WHERE state <> 'processed';

@@ -148,9 +148,9 @@ UNION ALL
 SELECT consumer, message_id, metadata FROM queues AS q CROSS JOIN inbox_stored AS o
 WHERE {is_retry_queue q.name} AND {selective o.consumer = q.name} AND {other_id o};
 
--- Returns the state, payload and metadata of a stored message, unless it is processed. It runs in the
--- transaction of an intake.
+-- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed.
+-- It runs in the transaction of an intake.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
 -- name: find_unprocessed
-SELECT state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND state <> 'processed';
+SELECT seq, state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND state <> 'processed';

@@ -48,12 +48,9 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 		if in := &t.opts.Intake; in.HasRow() && in.Consumer == consumer { // Accept would skip the message as a duplicate of itself
 			return fmt.Errorf("throttle: the intake handler and its target are both the consumer %q; give the handler another consumer name", consumer)
 		}
-		if describe != nil {
-			if err := describe(&t.envelope); err != nil {
-				return err
-			}
+		if err := t.apply(describe, delivery.Of(msg)); err != nil {
+			return err
 		}
-		t.envelope.OrderingKey = rowformat.StorableKey(t.envelope.OrderingKey)
 		if t.ordered && t.envelope.OrderingKey == "" {
 			if _, logged := warned.LoadOrStore(t.opts.Intake.Consumer, true); !logged {
 				logOrderNotKept.Log(t.logger, t.fields())
@@ -69,6 +66,7 @@ type transfer struct {
 	envelope outboxstore.Envelope
 	opts     delivery.IntakeOptions
 	ordered  bool // the intake receives its broker's messages in order
+	service  string
 	logger   watermill.LoggerAdapter
 }
 
@@ -78,10 +76,11 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 	e.Message, e.Tenant, e.IdempotencyKey = msg.CopyWithContext(), in.Tenant, in.IdempotencyKey
 	e.Message.UUID = cmp.Or(in.MessageID, msg.UUID)
 	t := &transfer{store: store, envelope: e, opts: delivery.IntakeOptions{
-		Target: consumer, Intake: in, KafkaValues: introspect.SaveKafkaValues(ctx), Stored: stored != nil,
+		Target: consumer, Intake: in, KafkaValues: introspect.SaveKafkaValues(ctx), MayBeHooked: true, KeepIdentical: keepsIdentical(msg),
 	}}
 	if handler, ok := delivery.RouteIn(ctx).Handler.(throttled.Handler); ok {
 		t.logger, t.ordered = handler.Logger(), handler.KeepsOrder() && (stored == nil || stored.Broker)
+		t.service, t.opts.MayBeHooked = handler.Service(), stored != nil || handler.DeadHook() != nil
 	}
 	t.logger = logline.OrDefault(t.logger)
 	return t
@@ -99,6 +98,28 @@ func identify(msg *message.Message) rowformat.Intake {
 		in.UUID = []byte(msg.UUID)
 	}
 	return in
+}
+
+// keepsIdentical reports whether msg may be a redelivery from a subscriber that orders by key.
+func keepsIdentical(msg *message.Message) bool {
+	d := delivery.Of(msg)
+	return d != nil && (d.KeepIdentical || d.Stored != nil && d.Stored.AheadOfOffset)
+}
+
+// apply lets describe change the envelope. Both arguments may be nil.
+func (t *transfer) apply(describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
+	e, in, topic := &t.envelope, &t.opts.Intake, t.envelope.Topic
+	if describe != nil {
+		if err := describe(e); err != nil {
+			return err
+		}
+	}
+	if e.Topic != topic {
+		in.Topic = topic
+	}
+	e.OrderingKey = rowformat.StorableKey(e.OrderingKey)
+	in.Sibling = e.Message != nil && d.IsSibling(t.opts.Target, e.Message.UUID)
+	return nil
 }
 
 func (t *transfer) fields() watermill.LogFields {
@@ -124,15 +145,22 @@ func (t *transfer) commit(ctx context.Context) error {
 // classify marks an error of the store. Only an invalid envelope shows that the target has not processed the message.
 func classify(err error) error {
 	switch {
-	case err == nil, errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
-		return err
-	case errors.Is(err, outboxstore.ErrInvalid):
+	case err == nil:
+		return nil
+	case errors.Is(err, delivery.ErrReturning):
+		return earlyError{err}
+	case errors.Is(err, outboxstore.ErrInvalid), errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
 		return middleware.Permanent(err)
 	case errors.Is(err, outboxstore.ErrConflict):
 		err = middleware.Permanent(err)
 	}
 	return delivery.IntakeError{Err: err}
 }
+
+// earlyError repeats a delivery after a backoff, without counting an attempt, as a handler's nack does.
+type earlyError struct{ error }
+
+func (e earlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
 
 func (t *transfer) accept(ctx context.Context) error {
 	e, in := t.envelope, &t.opts.Intake
@@ -145,9 +173,9 @@ func (t *transfer) accept(ctx context.Context) error {
 	case err != nil:
 		return err
 	case duplicate: // the store compares the two messages
-		e.Tenant = in.Tenant
+		e.Tenant, in.Scoped = in.Tenant, false
 	default:
-		e.IdempotencyKey = in.ScopedKey()
+		e.IdempotencyKey, in.Scoped = in.ScopedKey(t.service), true
 	}
 	return t.insert(ctx, e)
 }
@@ -171,8 +199,7 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	}
 	switch r := results[0]; {
 	case r.Conflict && r.Envelope.Message.UUID == e.Message.UUID:
-		return fmt.Errorf("throttle: %w: consumer %q, ID %q; if both must run, prefix e.Message.UUID in the function that you pass to Intake, and replay this message; otherwise discard it",
-			outboxstore.ErrConflict, t.opts.Target, e.Message.UUID)
+		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
 	case r.Conflict, r.Seq == 0:
 		logSkippedUnverified.Log(t.logger, t.fields().Add(watermill.LogFields{"first_message_uuid": r.Envelope.Message.UUID}))
 	}

@@ -17,6 +17,13 @@ type Intake struct {
 	IdempotencyKey string `json:"key,omitempty"`
 	// UUID is the message's UUID in the intake, if that differs from MessageID.
 	UUID []byte `json:"broker_uuid,omitempty"`
+	// Topic is the intake's topic, if the row has another topic.
+	Topic string `json:"topic,omitempty"`
+	// Scoped is set if the row has the [Intake.ScopedKey].
+	Scoped bool `json:"scoped,omitempty"`
+	// Sibling is set if the delivery has already stored another message. Each of them needs a dead hook, so only the
+	// first shares the intake's record of the hook.
+	Sibling bool `json:"sibling,omitempty"`
 	// Hooked is set if the dead hook had committed under the intake's name. That record can be purged once the
 	// message has left the intake.
 	Hooked bool `json:"hooked,omitempty"`
@@ -38,9 +45,9 @@ func (in *Intake) HookKey() inbox.Key {
 }
 
 // ScopedKey returns the idempotency key with which the message is stored under another tenant. That tenant's
-// other messages can have equal keys, so the result names the intake and the original tenant. It omits a
-// service prefix, because adding a prefix must not change the key.
-func (in *Intake) ScopedKey() string {
-	name := in.Consumer[strings.LastIndex(in.Consumer, "/")+1:]
+// other messages can have equal keys, so the result names the intake and the original tenant. It omits the
+// prefix of the router's service, because adding that prefix must not change the key.
+func (in *Intake) ScopedKey(service string) string {
+	name := strings.TrimPrefix(in.Consumer, service+"/")
 	return StorableKey("(intake " + strconv.QuoteToASCII(name) + ", tenant " + strconv.QuoteToASCII(in.Tenant) + ") " + in.IdempotencyKey)
 }

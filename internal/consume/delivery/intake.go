@@ -2,6 +2,9 @@ package delivery
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strconv"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
@@ -12,11 +15,29 @@ type IntakeOptions struct {
 	Target      string
 	Intake      rowformat.Intake
 	KafkaValues string
-	// Stored is set if the inbox has delivered the message to the intake, so it may have been dead there.
-	Stored bool
+	// MayBeHooked is set if the dead hook may have committed under the intake's name.
+	MayBeHooked bool
+	// KeepIdentical is set if an unchanged redelivery must not replace the target's dead message; see [Pipeline.KeepIdentical].
+	KeepIdentical bool
 	// HoldsRow is set if the transaction has marked the intake's inbox row as processed.
 	HoldsRow bool
 }
+
+// IsSibling reports whether an intake has seen another target or message ID first during this delivery. d may be nil.
+func (d *Delivery) IsSibling(target, id string) bool {
+	if d == nil {
+		return false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.firstIntake == nil {
+		d.firstIntake = &[2]string{target, id}
+	}
+	return *d.firstIntake != [2]string{target, id}
+}
+
+// ErrReturning is returned by Accept if a message arrives between [IntakeClaim.Return] and the death of its original.
+var ErrReturning = errors.New("the throttled consumer has not finished the message's last attempt")
 
 // IntakeClaim is implemented by the claim of an inbox subscriber.
 type IntakeClaim interface {
@@ -24,3 +45,21 @@ type IntakeClaim interface {
 	// message, even if it arrives before this delivery has ended.
 	Return(ctx context.Context, publish func() error) error
 }
+
+// A CollisionError reports that the target of an intake has a different message with the same ID or idempotency key.
+type CollisionError struct {
+	Target, Original string
+	Intake           string // of the original, or ""
+	Kind             error  // outboxstore.ErrConflict, whose text names the outbox
+}
+
+func (e CollisionError) Error() string {
+	original := strconv.Quote(e.Original)
+	if e.Intake != "" {
+		original += " from the intake " + strconv.Quote(e.Intake)
+	}
+	return fmt.Sprintf("throttle: consumer %q has a different message with the same ID or idempotency key, %s; if both must run, "+
+		"prefix e.Message.UUID and any e.IdempotencyKey in the function that you pass to Intake, and replay this message; otherwise discard it", e.Target, original)
+}
+
+func (e CollisionError) Unwrap() error { return e.Kind }

@@ -21,6 +21,9 @@ func Blame(err error) error {
 	if err == nil || !inbox.Transient(err) && !isOpError(err) && !IsBareCancel(err) {
 		return err
 	}
+	if errors.Is(err, delivery.ErrReturning) { // an intake is a handler, but belongs to the library
+		return err
+	}
 	if errors.Is(err, delivery.ErrPaused) { // the pause of another consumer must not stop this delivery
 		err = fmt.Errorf("%w: %s", inbox.ErrInterrupted, err.Error())
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -24,7 +25,10 @@ type Register func(consumer string) (r Router, ok bool)
 
 // Handler describes the handler of an intake. The router's deliveries have it as their Route.Handler.
 type Handler interface {
+	delivery.HookedHandler
 	Logger() watermill.LoggerAdapter
+	// Service returns the router's Config.Service.
+	Service() string
 	// KeepsOrder reports whether the handler receives a broker's messages in order, or each key in order.
 	KeepsOrder() bool
 }

@@ -115,7 +115,7 @@ var inboxOperations = []operation{
 	}},
 	{"inbox: bury and replay a message from an intake", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
-		opts := delivery.IntakeOptions{Target: e.Consumer, Stored: true, HoldsRow: true, Intake: rowformat.Intake{Consumer: "intake", MessageID: f.id(), IdempotencyKey: f.id()}}
+		opts := delivery.IntakeOptions{Target: e.Consumer, MayBeHooked: true, HoldsRow: true, Intake: rowformat.Intake{Consumer: "intake", MessageID: f.id(), IdempotencyKey: f.id()}}
 		seq := must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Seq
 		equal(inboxstore.AlreadyAccepted, must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Outcome)
 		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) {

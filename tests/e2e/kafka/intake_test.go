@@ -26,14 +26,19 @@ import (
 
 var intakeSubscribers = map[string]func(*service) message.Subscriber{"native": (*service).native, "watermill-kafka": (*service).watermill}
 
-// runThrottled is like [service.run], but "c" is a throttled consumer behind an intake, in a new database.
-func (s *service) runThrottled(subscriber message.Subscriber, describe func(*outboxstore.Envelope) error, handle message.NoPublishHandlerFunc) {
+// runThrottled is like [service.run], but "c" is a throttled consumer behind an intake, in a separate database.
+func (s *service) runThrottled(subscriber message.Subscriber, describe func(*outboxstore.Envelope) error, handle message.NoPublishHandlerFunc) (stop func()) {
 	db := fixture.OpenSQLite(s.t).DB
 	require.NoError(s.t, migrate.Throttle(s.t.Context(), db, dialect.SQLite))
 	s.store = inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
+	return s.restartThrottled(subscriber, describe, handle)
+}
+
+// restartThrottled is like runThrottled, but keeps the database.
+func (s *service) restartThrottled(subscriber message.Subscriber, describe func(*outboxstore.Envelope) error, handle message.NoPublishHandlerFunc) (stop func()) {
 	throttled, err := throttle.NewSubscriber(s.store, throttle.Config{Consumer: "c", Total: throttle.Rule{Starts: 100}})
 	require.NoError(s.t, err)
-	s.start(router.Config{Strict: true}, func(r *router.Router) {
+	return s.start(router.Config{Strict: true}, func(r *router.Router) {
 		r.AddConsumerHandler("intake", s.Name, subscriber, throttle.Intake(s.store, "c", describe))
 		r.AddConsumerHandler("c", "c", throttled, s.recording(handle))
 	})
@@ -113,4 +118,17 @@ func TestB18_IntakeWithoutOrderingKeyWarnsOnce(t *testing.T) {
 			require.Equal(t, 1, s.log.Count("error", "intake_order_not_kept"), s.log)
 		})
 	}
+}
+
+func TestB18_RedeliveredDeadRecordStaysDeadBehindAnIntake(t *testing.T) {
+	t.Parallel()
+	s := newService(t, kafkatest.New(t, 1))
+	s.send("a1")
+	stop := s.runThrottled(s.native(), orderByRecordKey, func(*message.Message) error { return middleware.Permanent(fixture.ErrPlanned) })
+	s.awaitStored(inboxstore.Stored{Dead: 1})
+	stop()
+	s.commit(0)
+	s.send("a2", "a1") // a new record with the ID is no redelivery
+	s.restartThrottled(s.native(), orderByRecordKey, succeed)
+	require.Equal(t, []string{"a2", "a1"}, s.awaitProcessed(2))
 }

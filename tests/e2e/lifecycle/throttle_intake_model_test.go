@@ -148,6 +148,10 @@ func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
 		if sameID != nil {
 			m.counts["replace a dead message"]++
 		}
+		// A redelivery replaces its dead message, even if describe has begun to prefix IDs.
+		m.remove(m.first(func(old *storedCommand) bool {
+			return old.throttled() && old.dead() && old.source == r.source && old.id == r.id
+		}))
 		m.store(next)
 	case rival.differsFrom(r.command):
 		m.counts["collision"]++
@@ -155,7 +159,8 @@ func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
 		return
 	default:
 		m.counts["identical content"]++
-		if !rival.pending() { // the duplicate of a finished message is finished too
+		// The duplicate of a finished message is finished too, unless it would reserve a free key.
+		if rival.finished() && (r.key == "" || shareName(rival.names, []commandName{{consumer: throttledConsumer, key: next.names[len(next.names)-1].key}})) {
 			m.stored = append(m.stored, &storedCommand{command: r.command, names: r.names, state: inbox.StateHandled})
 		}
 	}

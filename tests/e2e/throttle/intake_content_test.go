@@ -52,14 +52,14 @@ func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
 
 func TestB18_IntakesThatSetTheTenantKeepSeparateKeys(t *testing.T) {
 	p := newShop(newSite(t, dialect.SQLite))
-	p.intake("capture", router.SubscriberConfig{}, setTenant)
-	p.intake("payout", router.SubscriberConfig{}, setTenant)
+	p.intake("capture/v1", router.SubscriberConfig{}, setTenant)
+	p.intake("payout/v1", router.SubscriberConfig{}, setTenant)
 	p.intake("plain", router.SubscriberConfig{}, nil)
 	long := strings.Repeat("x", outboxstore.MaxText)
-	require.NoError(t, p.Deliver("capture", order("1", "", long)))
-	require.NoError(t, p.Deliver("payout", order("2", "", long)))
+	require.NoError(t, p.Deliver("capture/v1", order("1", "", long)))
+	require.NoError(t, p.Deliver("payout/v1", order("2", "", long)))
 	require.NoError(t, p.Deliver("plain", order("3", "", "y")))
-	require.ErrorIs(t, p.Deliver("payout", order("4", "", "y")), outboxstore.ErrConflict)
+	require.ErrorIs(t, p.Deliver("payout/v1", order("4", "", "y")), outboxstore.ErrConflict)
 	require.Equal(t, []string{"1", "2", "3"}, p.started())
 }
 

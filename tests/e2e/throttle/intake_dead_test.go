@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"errors"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -141,40 +142,45 @@ type publishFunc func(*message.Message) error
 func (f publishFunc) Publish(_ string, messages ...*message.Message) error { return f(messages[0]) }
 func (publishFunc) Close() error                                           { return nil }
 
-// The requeued message reaches the intake before its original is dead.
+// The requeued message reaches an intake before its original is dead.
 func TestB18_ImmediateRequeueFromTheDeadLetterTopicRuns(t *testing.T) {
 	inEachMode(t, func(t *testing.T, s *site, cfg router.SubscriberConfig) {
-		broker := gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{})
-		var calls, requeues atomic.Int32
-		returned := make(chan struct{})
+		broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, watermill.NopLogger{})
+		var requeues atomic.Int32
 		requeue := publishFunc(func(msg *message.Message) error {
-			n := requeues.Add(1)
-			err := broker.Publish(msg.Metadata[wmmiddleware.PoisonedTopicKey], msg.Copy())
-			switch n {
-			case 1:
-				select {
-				case <-returned:
-				case <-t.Context().Done():
-				}
-			case 2:
-				close(returned)
+			requeues.Add(1)
+			msg, topic := msg.Copy(), msg.Metadata[wmmiddleware.PoisonedTopicKey]
+			switch msg.UUID {
+			case "renamed":
+				msg.UUID = "new"
+			case "moved":
+				topic = "redrive"
 			}
-			return err
+			return broker.Publish(topic, msg)
 		})
-		s.serve(router.Config{DeadLetter: router.DeadLetter{Topic: "poison", Publisher: requeue}, Retry: router.Retry{Tries: 1}}, func(r *router.Router) {
-			r.AddConsumerHandler("billing", "payments", router.Configure(broker, cfg), throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
-				e.Message.UUID = "billing/" + e.Message.UUID
-				return nil
-			}))
+		cfg.Ordered = router.Off
+		cfg.IdempotencyKey = func(msg *message.Message) (string, string) { return "", string(msg.Payload) }
+		intake := throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
+			e.Message.UUID, e.Topic = "billing/"+e.Message.UUID, "other"
+			return nil
+		})
+		retry := router.Retry{Pauses: []time.Duration{50 * time.Millisecond}}
+		s.serve(router.Config{DeadLetter: router.DeadLetter{Topic: "poison", Publisher: requeue}, Retry: retry}, func(r *router.Router) {
+			r.AddConsumerHandler("billing", "payments", router.Configure(broker, cfg), intake)
+			r.AddConsumerHandler("redrive", "redrive", router.Configure(broker, cfg), intake)
 			r.AddConsumerHandler(consumer, consumer, s.subscriber(s.inbox, oneAtATime), func(msg *message.Message) error {
-				if calls.Add(1) == 1 {
+				if msg.Metadata[wmmiddleware.PoisonedTopicKey] == "" {
 					return errUnavailable
 				}
 				return s.record(msg)
 			})
 		})
-		require.NoError(t, broker.Publish("payments", message.NewMessage("1", nil)))
-		require.Equal(t, []string{"billing/1"}, s.awaitStarts(1))
+		for i, id := range []string{"same", "renamed", "moved"} {
+			require.NoError(t, broker.Publish("payments", message.NewMessage(id, []byte(id))))
+			s.awaitStarts(i + 1)
+		}
+		require.Equal(t, []string{"billing/same", "billing/new", "billing/moved"}, s.started())
+		require.EqualValues(t, 3, requeues.Load())
 		require.Zero(t, s.replayAll())
 	})
 }
@@ -189,4 +195,33 @@ func TestB18_FailedPublishToTheDeadLetterTopicKeepsTheIntakesRecord(t *testing.T
 	require.NoError(t, broker.Publish("payments", message.NewMessage("1", nil)))
 	s.await(func() bool { return s.count("shop_stored WHERE state = 'accepted' AND rejections = 1") == 1 })
 	require.Equal(t, 1, s.count("inbox_messages WHERE consumer = 'billing'"))
+}
+
+func TestB18_EachMessageOfADeliveryRunsItsDeadHook(t *testing.T) {
+	p := newShop(newSite(t, dialect.SQLite))
+	item := func(suffix string) message.NoPublishHandlerFunc {
+		return throttle.Intake(p.inbox, consumer, func(e *outboxstore.Envelope) error {
+			e.Message.UUID += suffix
+			return nil
+		})
+	}
+	p.Router.AddConsumerHandler("billing", "billing", p.Subscriber, func(msg *message.Message) error {
+		return errors.Join(item("a")(msg), item("b")(msg))
+	})
+	for range 2 {
+		p.fail(errDeclined, "billing", message.NewMessage("1", nil))
+		require.Len(t, p.refunds, 2)
+	}
+}
+
+func TestB18_RedeliveryOfAnErasedDeadMessageLeavesItsKeyFree(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		p := newShop(s)
+		p.intake("billing", router.SubscriberConfig{}, setTenant)
+		p.fail(errDeclined, "billing", order("1", "", "x"))
+		_, err := s.inbox.Erase(t.Context(), inboxstore.Erasure{MessageID: "1"})
+		require.NoError(t, err)
+		require.NoError(t, p.Deliver("billing", order("1", "", "x"), order("2", "", "x")))
+		require.Equal(t, []string{"2"}, s.started())
+	})
 }
