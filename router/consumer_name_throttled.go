@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/ThreeDotsLabs/watermill"
+
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
@@ -35,13 +37,22 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	if recorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker}); recorded || err != nil {
 		return former, err
 	}
-	if inUse, _ := r.hasHandlerOf(former); inUse || p.consumer != defaultName {
+	if inUse, _ := r.hasHandlerOf(former); inUse {
 		return "", nil
 	}
-	if found, err := r.mayHaveMessages(ctx, p.consumer); found || err != nil {
-		return "", optional.IgnoreUnsupported(err)
+	if p.consumer == defaultName {
+		if found, err := r.mayHaveMessages(ctx, p.consumer); err != nil {
+			return "", optional.IgnoreUnsupported(err)
+		} else if !found {
+			return former, nil
+		}
 	}
-	return former, nil
+	// An error only omits the warning.
+	hasRows, _ := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, former}, sqlrun.Column[bool])
+	if slices.Contains(hasRows, true) {
+		logFormerNameIgnored.Log(h.logger, watermill.LogFields{"consumer": p.consumer, "former": former})
+	}
+	return "", nil
 }
 
 // mayHaveMessages reports whether a consumer without a recorded rename may have a message in any state.

@@ -467,3 +467,10 @@ var (
 		Remedy:  "Set SubscriberConfig.Joiner, which provides a transaction for such messages. Then replay the message if it is dead.",
 	}
 )
+
+var logFormerNameIgnored = logline.Advisory{
+	Event:   "throttle_former_name_ignored",
+	Message: "WARNING: throttled consumer ignores a similar name",
+	Detail:  "The name in the former field differs only by the service prefix, and has processed messages. It may be an intake, so those messages do not count as duplicates.",
+	Remedy:  "If that name is an intake or belongs to another service, accept this warning. If it is this consumer's former name, deploy the rename before the throttle.",
+}

@@ -76,6 +76,7 @@ var RiskEvents = []string{
 	"store_lacks_former_names",
 	"store_lacks_stored_delivery",
 	"subscriber_discards_nacks",
+	"throttle_former_name_ignored",
 	"watermill_amqp_discards_nacks",
 	"watermill_amqp_no_confirms",
 	"watermill_amqp_quorum_marshaler",

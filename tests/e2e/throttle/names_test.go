@@ -98,6 +98,7 @@ func TestB18_IntakeIsNotAFormerName(t *testing.T) {
 				s.runService(cfg, s.throttledAs(bareName, c.target))
 				s.awaitDrained()
 				require.ElementsMatch(t, []string{"m0", "m1"}, s.started())
+				require.Equal(t, !c.recorded, s.log.Has("error", "throttle_former_name_ignored"))
 			})
 		})
 	}
