@@ -15,8 +15,9 @@ import (
 //
 // [Memory] has no such component, because it cannot serve a throttled consumer.
 type sqlIntakes struct {
-	db    *sqlrun.Runner
-	dedup *sqlDedup
+	db         *sqlrun.Runner
+	dedup      *sqlDedup
+	findRecord string
 }
 
 // release deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
@@ -25,11 +26,16 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	if !in.HasRow() {
 		return nil
 	}
-	// Without the inbox row, an earlier failure in the intake would be listed and counted again.
-	if _, err := s.db.Exec(ctx, "forget", in.Consumer, in.MessageID); err != nil {
-		return err
+	// Without the inbox row, an earlier failure in the intake would be listed and counted again. A copy that awaits
+	// a retry keeps its count.
+	var retry string
+	_, err := s.db.Row(ctx, s.findRecord, []any{rowformat.RetryQueue(in.Consumer), in.MessageID}, new(int64), &retry)
+	if err == nil && retry != recordPending {
+		_, err = s.db.Exec(ctx, "forget", in.Consumer, in.MessageID)
 	}
-	_, err := s.db.Exec(ctx, "unstage", in.Consumer, in.MessageID)
+	if err == nil {
+		_, err = s.db.Exec(ctx, "unstage", in.Consumer, in.MessageID)
+	}
 	return err
 }
 

@@ -137,15 +137,20 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 	return &r, nil
 }
 
-// isRedelivery implements [delivery.IntakeOptions.KeepIdentical]. A requeue from a dead-letter topic is a new delivery.
+// isRedelivery implements [delivery.IntakeOptions.KeepIdentical]. A requeue from a dead-letter topic has the same
+// payload too, so only its position or metadata tells it from a redelivery.
 func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
-	switch {
-	case !q.opts.KeepIdentical || !q.isSameMessage(known.origin.Intake):
+	switch in, from := &q.opts.Intake, known.origin.Intake; {
+	case !q.opts.KeepIdentical || !q.isSameMessage(from):
 		return false
+	case !bytes.Equal(in.Digest, from.Digest) || in.Tenant != from.Tenant || in.IdempotencyKey != from.IdempotencyKey:
+		return false
+	case !isDeadLetter(msg):
+		return true
 	case q.opts.KafkaValues != "":
 		return introspect.IsSavedRecord(introspect.WithKafkaValues(context.Background(), q.opts.KafkaValues), known.origin.KafkaValues)
 	}
-	return bytes.Equal(msg.Payload, known.message.Payload) && !isDeadLetter(msg)
+	return hasMetadata(known.message, transport.StableMetadata(msg.Metadata))
 }
 
 // skip completes r, the result for the duplicate e. r.Conflict stays set only if the original has passed no intake,
@@ -227,6 +232,15 @@ func hasSameContent(msg, stored *message.Message) bool {
 	maps.DeleteFunc(given, added)
 	maps.DeleteFunc(kept, added)
 	return bytes.Equal(msg.Payload, stored.Payload) && (msg.Payload == nil) == (stored.Payload == nil) && maps.Equal(given, kept)
+}
+
+func hasMetadata(msg *message.Message, entries message.Metadata) bool {
+	for key, value := range entries {
+		if msg.Metadata[key] != value {
+			return false
+		}
+	}
+	return true
 }
 
 func isDeadLetter(msg *message.Message) bool { return msg.Metadata[middleware.PoisonedTopicKey] != "" }

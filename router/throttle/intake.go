@@ -34,7 +34,8 @@ import (
 // its original scope.
 //
 // A message reserves its ID and key until it is dead. It can then pass the intake again, so neither describe
-// nor a handler that wraps the intake may have other effects.
+// nor a handler that wraps the intake may have other effects. Such a handler may call several intakes,
+// always in the same order.
 //
 // Messages keep their order only if describe sets an ordering key, which may be binary, and the handler's
 // subscriber delivers that key in order.
@@ -66,6 +67,7 @@ type transfer struct {
 	envelope outboxstore.Envelope
 	opts     delivery.IntakeOptions
 	ordered  bool // the intake receives its broker's messages in order
+	earlier  int  // see delivery.NoteTransfer
 	service  string
 	logger   watermill.LoggerAdapter
 }
@@ -92,6 +94,7 @@ func identify(msg *message.Message) rowformat.Intake {
 	if d := delivery.Of(msg); d != nil && d.Parts() == nil { // only the first part of a split message has the delivery's key
 		if key, ok := d.Confirmed(); ok {
 			in = rowformat.Intake{Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey}
+			in.Digest = rowformat.PayloadDigest(d.Original.Payload)
 		}
 	}
 	if msg.UUID != in.MessageID {
@@ -118,7 +121,9 @@ func (t *transfer) apply(describe func(*outboxstore.Envelope) error, d *delivery
 		in.Topic = topic
 	}
 	e.OrderingKey = rowformat.StorableKey(e.OrderingKey)
-	in.Sibling = e.Message != nil && d.IsSibling(t.opts.Target, e.Message.UUID)
+	if e.Message != nil {
+		t.earlier, in.Sibling = d.NoteTransfer(t.opts.Target, e.Message.UUID)
+	}
 	return nil
 }
 
@@ -175,7 +180,7 @@ func (t *transfer) accept(ctx context.Context) error {
 	case duplicate: // the store compares the two messages
 		e.Tenant, in.Scoped = in.Tenant, false
 	default:
-		e.IdempotencyKey, in.Scoped = in.ScopedKey(t.service), true
+		e.IdempotencyKey, in.Scoped = in.ScopedKey(t.service, t.earlier), true
 	}
 	return t.insert(ctx, e)
 }

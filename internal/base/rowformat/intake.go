@@ -1,7 +1,8 @@
 package rowformat
 
 import (
-	"strconv"
+	"crypto/sha256"
+	"fmt"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -17,6 +18,8 @@ type Intake struct {
 	IdempotencyKey string `json:"key,omitempty"`
 	// UUID is the message's UUID in the intake, if that differs from MessageID.
 	UUID []byte `json:"broker_uuid,omitempty"`
+	// Digest identifies the payload that the broker delivered. The row's payload can differ between deliveries.
+	Digest []byte `json:"digest,omitempty"`
 	// Topic is the intake's topic, if the row has another topic.
 	Topic string `json:"topic,omitempty"`
 	// Scoped is set if the row has the [Intake.ScopedKey].
@@ -46,8 +49,18 @@ func (in *Intake) HookKey() inbox.Key {
 
 // ScopedKey returns the idempotency key with which the message is stored under another tenant. That tenant's
 // other messages can have equal keys, so the result names the intake and the original tenant. It omits the
-// prefix of the router's service, because adding that prefix must not change the key.
-func (in *Intake) ScopedKey(service string) string {
-	name := strings.TrimPrefix(in.Consumer, service+"/")
-	return StorableKey("(intake " + strconv.QuoteToASCII(name) + ", tenant " + strconv.QuoteToASCII(in.Tenant) + ") " + in.IdempotencyKey)
+// prefix of the router's service, because adding that prefix must not change the key. earlier is the number
+// of messages that the delivery has already stored for the same target.
+func (in *Intake) ScopedKey(service string, earlier int) string {
+	scope := fmt.Sprintf("intake %+q, tenant %+q", strings.TrimPrefix(in.Consumer, service+"/"), in.Tenant)
+	if earlier > 0 {
+		scope += fmt.Sprintf(", message %d", earlier+1)
+	}
+	return StorableKey("(" + scope + ") " + in.IdempotencyKey)
+}
+
+// PayloadDigest returns the value of [Intake.Digest].
+func PayloadDigest(payload []byte) []byte {
+	sum := sha256.Sum256(payload)
+	return sum[:12]
 }

@@ -54,15 +54,15 @@ type Delivery struct {
 	handler string
 	parent  parentCache
 
-	mu          sync.Mutex
-	begun       bool // a pipeline has adopted the delivery
-	entry       Entry
-	key         inbox.Key // as confirmed after the application's middlewares
-	parts       []string  // see Parts
-	firstID     *string   // see IsFirst
-	result      Result
-	doubt       Doubt      // see Doubt
-	firstIntake *[2]string // see IsSibling
+	mu        sync.Mutex
+	begun     bool // a pipeline has adopted the delivery
+	entry     Entry
+	key       inbox.Key // as confirmed after the application's middlewares
+	parts     []string  // see Parts
+	firstID   *string   // see IsFirst
+	result    Result
+	doubt     Doubt      // see Doubt
+	transfers *transfers // see NoteTransfer
 
 	correlationID    string // see NoteCorrelationID
 	correlationNoted bool   // correlationID is set; it is empty if a middleware has removed the ID

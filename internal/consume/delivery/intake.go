@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
@@ -23,17 +24,28 @@ type IntakeOptions struct {
 	HoldsRow bool
 }
 
-// IsSibling reports whether an intake has seen another target or message ID first during this delivery. d may be nil.
-func (d *Delivery) IsSibling(target, id string) bool {
+// transfers lists the messages that a delivery has passed to intakes.
+type transfers struct {
+	firstTarget string
+	ids         map[string][]string // by target
+}
+
+// NoteTransfer records that an intake stores a message. It returns the number of earlier messages for that target, and
+// whether the delivery has an earlier message for any target. A retry gets the same results. d may be nil.
+func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	if d == nil {
-		return false
+		return 0, false
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.firstIntake == nil {
-		d.firstIntake = &[2]string{target, id}
+	if d.transfers == nil {
+		d.transfers = &transfers{target, map[string][]string{}}
 	}
-	return *d.firstIntake != [2]string{target, id}
+	ids := d.transfers.ids[target]
+	if earlier = slices.Index(ids, id); earlier < 0 {
+		earlier, d.transfers.ids[target] = len(ids), append(ids, id)
+	}
+	return earlier, earlier > 0 || target != d.transfers.firstTarget
 }
 
 // ErrReturning is returned by Accept if a message arrives between [IntakeClaim.Return] and the death of its original.

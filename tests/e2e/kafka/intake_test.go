@@ -128,7 +128,10 @@ func TestB18_RedeliveredDeadRecordStaysDeadBehindAnIntake(t *testing.T) {
 	s.awaitStored(inboxstore.Stored{Dead: 1})
 	stop()
 	s.commit(0)
-	s.send("a2", "a1") // a new record with the ID is no redelivery
+	s.send("a1", "a2") // the producer has sent a duplicate
+	requeued := keyed("a1")
+	requeued.Headers = append(requeued.Headers, kgo.RecordHeader{Key: "topic_poisoned", Value: []byte(s.Name)})
+	s.Produce(t, requeued)
 	s.restartThrottled(s.native(), orderByRecordKey, succeed)
 	require.Equal(t, []string{"a2", "a1"}, s.awaitProcessed(2))
 }

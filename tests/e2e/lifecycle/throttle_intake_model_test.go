@@ -111,8 +111,11 @@ func (m *intakeModel) described(c command) *storedCommand {
 	id, key := c.id, c.key
 	if m.prefixed && c.source == payout {
 		id, key = withPrefix(id), withPrefix(key)
-	} else if m.cfg.SetsTenant {
-		key = "" // private to the intake
+	} else if m.cfg.SetsTenant && key != "" {
+		key = c.source + " " + key // private to the intake
+	}
+	if m.cfg.SetsTenant && key != "" {
+		key = c.tenant + " " + key
 	}
 	return &storedCommand{command: c, consumer: throttledConsumer, storedID: id, names: append(c.sourceNames(), commandNames(throttledConsumer, id, key)...)}
 }

@@ -44,6 +44,7 @@ func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
 		"hook in the intake first":     {tenants, steps{failing(first), failing(do("retry intake")), do("replay"), decline}},
 		"hook in the target first":     {tenants, steps{first, decline, failing(sameKey), failing(do("retry intake"))}},
 		"death after an intake retry":  {plain, steps{failing(first), do("retry intake"), decline, first}},
+		"retry keeps its count":        {plain, steps{first, decline, failing(first), do("replay"), decline, failing(do("retry intake"))}},
 		"colliding ID":                 {plain, steps{first, send(payout, "1", "", "other"), do("prefix"), do("replay")}},
 		"colliding key":                {plain, steps{first, send(payout, "2", "k", "{}"), do("prefix"), do("replay")}},
 		"colliding dead ID":            {plain, steps{first, decline, send(payout, "1", "k", "other")}},

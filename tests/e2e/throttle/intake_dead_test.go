@@ -202,16 +202,21 @@ func TestB18_EachMessageOfADeliveryRunsItsDeadHook(t *testing.T) {
 	item := func(suffix string) message.NoPublishHandlerFunc {
 		return throttle.Intake(p.inbox, consumer, func(e *outboxstore.Envelope) error {
 			e.Message.UUID += suffix
-			return nil
+			return setTenant(e)
 		})
 	}
-	p.Router.AddConsumerHandler("billing", "billing", p.Subscriber, func(msg *message.Message) error {
+	p.Router.AddConsumerHandler("billing", "billing", router.Configure(p.Subscriber, byMetadata(router.SubscriberConfig{})), func(msg *message.Message) error {
 		return errors.Join(item("a")(msg), item("b")(msg))
 	})
 	for range 2 {
-		p.fail(errDeclined, "billing", message.NewMessage("1", nil))
+		p.fail(errDeclined, "billing", order("1", "", "x"))
 		require.Len(t, p.refunds, 2)
 	}
+	_, err := p.inbox.ReplayDead(t.Context(), p.Dead()[0].Seq)
+	require.NoError(t, err)
+	require.Equal(t, 1, p.replayAll())
+	require.NoError(t, p.Deliver("billing", order("2", "", "x")))
+	require.Equal(t, []string{"1a", "1b"}, p.started())
 }
 
 func TestB18_RedeliveryOfAnErasedDeadMessageLeavesItsKeyFree(t *testing.T) {
