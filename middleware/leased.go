@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -11,12 +12,12 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
-	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -80,8 +81,9 @@ const maxHold = 5 * time.Second
 // If the handler fails, the lease is released, so that a redelivery can run immediately.
 //
 // If the lease is lost, the handler's context is canceled, the second transaction is not committed,
-// and the middleware returns [inbox.ErrLeaseLost]. A lease is lost if another delivery takes over, or if its
-// renewals fail for a whole lease duration. A wait for a busy but reachable database is no such failure.
+// and the middleware returns [inbox.ErrLeaseLost], even if the handler has failed or panicked.
+// A lease is lost if another delivery takes over, or if its renewals fail for a whole lease duration.
+// A wait for a busy but reachable database is no such failure.
 // Failed renewals alone do not cancel the handler of an accepted message.
 // [Attempts] makes a message back off if it keeps losing its lease.
 //
@@ -161,9 +163,16 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		if err == errUnfinished { //nolint:errorlint // unwrapped only if the handler did not return
 			h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		}
-		if !completed { // the handler failed or is panicking
-			asDelivered.Restore(msg)
-			h.release(ctx)
+		if completed {
+			return
+		}
+		asDelivered.Restore(msg)
+		// Without the lease, a failure or panic must not dead-letter a message that another delivery now handles.
+		if lost := h.release(ctx); lost && !inbox.Transient(err) {
+			if p := recover(); p != nil {
+				err = middleware.RecoveredPanicError{V: p, Stacktrace: string(debug.Stack())}
+			}
+			err = h.refused(errors.Join(inbox.ErrLeaseLost, err))
 		}
 	}()
 
@@ -255,11 +264,6 @@ type hold struct {
 	firsts *inbox.Firsts // why a duplicate is skipped
 	outage atomic.Bool   // the lease was lost because the database was unavailable
 }
-
-const (
-	releaseTimeout = 5 * time.Second        // limits one try to release a lease
-	releaseRetry   = 100 * time.Millisecond // the delay before a retry
-)
 
 // take acquires the lease in a separate transaction, unless the inbox subscriber already holds one.
 // It retries while the database is unavailable. If an earlier try committed but its response was
@@ -359,37 +363,4 @@ func (h *hold) finish(ctx context.Context) error {
 		return inbox.ErrLeaseLost
 	}
 	return h.store.Complete(ctx, h.key)
-}
-
-// release releases the lease. It waits for a busy database until the lease expires, because the next run would take
-// the lease for that of another delivery, and the failure would not count.
-func (h *hold) release(ctx context.Context) {
-	if h.key.Claim != nil { // this writes nothing, but tells the inbox that the handler failed
-		_ = h.store.ReleaseLease(ctx, h.key, h.lease)
-		return
-	}
-	expiry := time.Now().Add(h.d)
-	err := h.tryRelease(ctx)
-	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) && timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
-		err = h.tryRelease(ctx)
-	}
-	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
-		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
-	}
-}
-
-func (h *hold) tryRelease(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(connpool.ForLease(context.WithoutCancel(uow.Detach(ctx)), h.d), releaseTimeout)
-	defer cancel()
-	return h.work.Do(ctx, func(ctx context.Context) error {
-		return h.store.ReleaseLease(ctx, h.key, h.lease)
-	}, uow.Retry(h.unitOfWork.cfg.Retries))
-}
-
-// mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait.
-func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
-	if d := delivery.In(ctx); d == nil && ctx.Err() != nil || d.Interrupted() && !d.MissedAckDeadline() {
-		return false
-	}
-	return h.isBusy(context.WithoutCancel(ctx), err)
 }

@@ -8,9 +8,11 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // errRenewalOutage accompanies an [inbox.ErrLeaseLost] that says nothing about the message.
@@ -99,4 +101,51 @@ func (h *hold) isBusy(ctx context.Context, err error) bool {
 	defer cancel()
 	err = h.work.Ping(ctx)
 	return err == nil || health.AtConnectionLimit(err)
+}
+
+const (
+	releaseTimeout = 5 * time.Second        // limits one try to release a lease
+	releaseRetry   = 100 * time.Millisecond // the delay before a retry
+)
+
+// release releases the lease, and reports whether the store shows that it was already lost. It waits for a busy
+// database until the lease expires, because the next run would take the lease for that of another delivery, and the
+// failure would not count.
+func (h *hold) release(ctx context.Context) (lost bool) {
+	if h.key.Claim != nil { // this writes nothing, but tells the inbox that the handler failed
+		_ = h.store.ReleaseLease(ctx, h.key, h.lease)
+		ctx, cancel := h.releaseContext(ctx)
+		defer cancel()
+		outcome, err := h.start(ctx)
+		return err == nil && outcome != inbox.Fresh
+	}
+	expiry := time.Now().Add(h.d)
+	err := h.tryRelease(ctx)
+	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) && timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
+		err = h.tryRelease(ctx)
+	}
+	if lost = errors.Is(err, inbox.ErrLeaseLost); err != nil && !lost {
+		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
+	}
+	return lost
+}
+
+func (h *hold) releaseContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(connpool.ForLease(context.WithoutCancel(uow.Detach(ctx)), h.d), releaseTimeout)
+}
+
+func (h *hold) tryRelease(ctx context.Context) error {
+	ctx, cancel := h.releaseContext(ctx)
+	defer cancel()
+	return h.work.Do(ctx, func(ctx context.Context) error {
+		return h.store.ReleaseLease(ctx, h.key, h.lease)
+	}, uow.Retry(h.unitOfWork.cfg.Retries))
+}
+
+// mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait.
+func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
+	if d := delivery.In(ctx); d == nil && ctx.Err() != nil || d.Interrupted() && !d.MissedAckDeadline() {
+		return false
+	}
+	return h.isBusy(context.WithoutCancel(ctx), err)
 }
