@@ -1,0 +1,247 @@
+package paths_test
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+const (
+	consumer = "billing"
+	topic    = "payments"
+	tenant   = "acme"
+	// The handler sends an event to each of these topics.
+	published, returned = "published", "returned"
+	// neighbor is the ID of a healthy message that accompanies "a" if the mode shares transactions.
+	neighbor = "neighbor"
+)
+
+// An application is the service under test. It charges each payment, and refunds dead payments.
+type application struct {
+	t          *testing.T
+	broker     *broker
+	config     router.Config
+	subscriber router.SubscriberConfig
+	around     []message.HandlerMiddleware // for each delivery of "a"
+
+	// During an outage, the handler and the dead-letter topic fail, and record nothing.
+	outage              atomic.Bool
+	hookDown, topicDown atomic.Bool
+	letters             fake.Publisher
+	position, active    atomic.Int32
+	stalled, proceed    chan struct{}
+
+	mu         sync.Mutex
+	actions    map[string][]action // by message ID
+	runs, seen []string
+	rendezvous *rendezvous
+	evidence   evidence
+}
+
+// evidence shows which path and mode "a" took after it was released.
+type evidence struct {
+	fromBroker   []bool               // for each delivery
+	transactions map[string][]*sql.Tx // for each call of the handler, by message ID
+}
+
+// A visit is one pass of a message through the middlewares. It can call the handler several times, as after a failed batch.
+type visit struct {
+	*replica
+	action func() action
+}
+
+func visitIn(ctx context.Context) *visit {
+	v, _ := ctx.Value((*visit)(nil)).(*visit)
+	return v
+}
+
+// A rendezvous delays the next delivery of "a" or its neighbor until the other arrives, so that they can share a transaction.
+type rendezvous struct {
+	arrived atomic.Int32
+	both    chan struct{}
+}
+
+func (r *rendezvous) before(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		if r.arrived.Add(1) == 2 {
+			close(r.both)
+		}
+		select {
+		case <-r.both:
+		case <-time.After(moment): // the other message may be canceled
+		}
+		return next(msg)
+	}
+}
+
+func (a *application) middleware(p *replica) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			if a.outage.Load() {
+				return next(msg)
+			}
+			a.active.Add(1)
+			defer a.active.Add(-1)
+			v := &visit{p, sync.OnceValue(func() action { return a.nextAction(msg.UUID) })}
+			msg.SetContext(context.WithValue(msg.Context(), (*visit)(nil), v))
+			return a.admit(msg.UUID, next)(msg)
+		}
+	}
+}
+
+// admit records a delivery, and wraps next as the story requires.
+func (a *application) admit(id string, next message.HandlerFunc) message.HandlerFunc {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.rendezvous != nil && (id == "a" || id == neighbor) {
+		next = a.rendezvous.before(next)
+	}
+	if id == "a" {
+		a.evidence.fromBroker = append(a.evidence.fromBroker, a.broker.unacked.Load() > 0)
+		if len(a.around) > 0 {
+			next, a.around = a.around[0](next), a.around[1:]
+		}
+	}
+	return next
+}
+
+func (a *application) nextAction(id string) (next action) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.runs = append(a.runs, id)
+	if len(a.actions[id]) == 0 {
+		return succeed
+	}
+	next, a.actions[id] = a.actions[id][0], a.actions[id][1:]
+	return next
+}
+
+// handle writes and publishes before it acts, so that every failure tests the rollback. Events have new IDs, because the
+// outbox would hide a repeated event.
+func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
+	ctx := msg.Context()
+	v := visitIn(ctx)
+	if v == nil {
+		return nil, errUnavailable
+	}
+	act := v.action()
+	tx, _ := uow.Tx[*sql.Tx](ctx)
+	a.mu.Lock()
+	a.evidence.transactions[msg.UUID] = append(a.evidence.transactions[msg.UUID], tx)
+	a.mu.Unlock()
+	event := func() *message.Message {
+		return message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte(msg.UUID))
+	}
+	if tx != nil {
+		if err := a.write(ctx, "effect", msg.UUID); err != nil {
+			return nil, err
+		}
+	}
+	if err := v.outbox.Publisher().Publish(published, event()); err != nil {
+		return nil, err
+	}
+	c := &call{application: a, visit: v, msg: msg, tx: tx, output: event()}
+	err := act(c)
+	if tx == nil && err == nil { // a remote call
+		err = v.inbox.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error { return a.write(ctx, "effect", msg.UUID) })
+	}
+	return message.Messages{c.output}, err
+}
+
+func (a *application) handleBatch(_ context.Context, messages []*message.Message) (output []*message.Message, _ error) {
+	for _, msg := range messages {
+		events, err := a.handle(msg)
+		if err != nil {
+			return nil, err
+		}
+		output = append(output, events...)
+	}
+	return output, nil
+}
+
+func (a *application) refund(ctx context.Context, dead inbox.Dead) error {
+	if err := a.write(ctx, "hook", dead.MessageID); err != nil || !a.hookDown.Load() {
+		return err
+	}
+	return errUnavailable
+}
+
+func (a *application) write(ctx context.Context, kind, id string) error {
+	tx, err := uow.Tx[*sql.Tx](ctx)
+	if err == nil {
+		_, err = tx.ExecContext(ctx, fmt.Sprintf("INSERT INTO ledger VALUES (%d, '%s', '%s')", a.position.Add(1), kind, id))
+	}
+	return err
+}
+
+// see adds an observation to the outcome.
+func (a *application) see(format string, args ...any) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.seen = append(a.seen, fmt.Sprintf(format, args...))
+}
+
+// script sets the actions for the next deliveries of a message.
+func (a *application) script(id string, actions ...action) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.actions[id] = actions
+}
+
+// stall starts the scenario's running step, and waits until that step lets it proceed or ctx is canceled.
+func (a *application) stall(ctx context.Context) error {
+	select {
+	case a.stalled <- struct{}{}:
+	default:
+	}
+	select {
+	case <-a.proceed:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// A call is a run of the handler.
+type call struct {
+	*application
+	*visit
+	msg, output *message.Message
+	tx          *sql.Tx // nil in leased mode
+}
+
+// An action decides the result of a call.
+type action func(*call) error
+
+var (
+	errUnavailable = errors.New("the provider is unavailable")
+
+	succeed = returns(nil)
+	fail    = returns(errUnavailable)
+	decline = returns(middleware.Permanent(errors.New("the card is declined")))
+)
+
+func returns(err error) action { return func(*call) error { return err } }
+
+// stallThen stalls, even if the context is canceled, and then acts.
+func stallThen(act action) action {
+	return func(c *call) error {
+		_ = c.stall(context.Background())
+		return act(c)
+	}
+}
+
+func stallUnlessCanceled(c *call) error { return c.stall(c.msg.Context()) }

@@ -1,0 +1,84 @@
+package paths_test
+
+import (
+	"bytes"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/transport"
+)
+
+// fromBroker is the key of a context value that only the broker sets.
+type fromBroker struct{}
+
+// A broker delivers each message to its newest subscription, until the message is acked.
+type broker struct {
+	ctx         context.Context
+	ackDeadline time.Duration
+	setsValue   bool
+	unacked     atomic.Int32
+	newest      atomic.Pointer[subscription]
+}
+
+type subscription struct {
+	ctx      context.Context
+	messages chan *message.Message
+	replaced chan struct{}
+}
+
+func (b *broker) TransportProperties(string) transport.Properties {
+	return transport.Properties{Ordering: transport.Unordered, InFlight: 16, AckDeadline: b.ackDeadline}
+}
+
+func (b *broker) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	s := &subscription{ctx, make(chan *message.Message), make(chan struct{})}
+	if previous := b.newest.Swap(s); previous != nil {
+		close(previous.replaced)
+	}
+	return fake.Subscriber(s.messages).Subscribe(ctx, topic)
+}
+
+func (*broker) Close() error { return nil }
+
+func (b *broker) publish(messages ...*message.Message) {
+	for _, msg := range messages {
+		b.unacked.Add(1)
+		go func() {
+			defer b.unacked.Add(-1)
+			for b.ctx.Err() == nil && !b.deliver(msg.Copy()) {
+				time.Sleep(10 * time.Millisecond) // the redelivery delay
+			}
+		}()
+	}
+}
+
+func (b *broker) deliver(msg *message.Message) (acked bool) {
+	s := b.newest.Load()
+	ctx := s.ctx
+	if b.setsValue {
+		ctx = context.WithValue(ctx, fromBroker{}, true)
+	}
+	if b.ackDeadline > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, b.ackDeadline)
+		defer cancel()
+	}
+	msg.Payload = bytes.Clone(msg.Payload)
+	msg.SetContext(ctx)
+	for out := s.messages; ; out = nil {
+		select {
+		case out <- msg:
+			continue
+		case <-msg.Acked():
+			return true
+		case <-msg.Nacked():
+		case <-s.replaced:
+		case <-b.ctx.Done():
+		}
+		return false
+	}
+}

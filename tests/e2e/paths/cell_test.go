@@ -1,0 +1,201 @@
+package paths_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
+)
+
+const (
+	patience = time.Minute
+	moment   = 100 * time.Millisecond
+	backoff  = time.Hour // retries run only when a story asks for them
+)
+
+// A cell runs one scenario on one path in one mode.
+type cell struct {
+	coordinates
+	*application
+	*replica // the newest
+	replicas []*replica
+	db       *harness.Database
+	log      *testlog.Logger
+	a        *message.Message
+	ids      []string // the messages of the story
+	extras   []string // the messages that the path or mode adds
+	paused   bool
+	// hurried is set if timeouts are so short that any delivery can exceed them on a busy machine. Runs are then not compared.
+	hurried    bool
+	late       bool   // the story delays the message until its neighbor has finished
+	finish     func() // lets a stalled delivery proceed
+	unreliable bool   // the story freezes or breaks a link
+}
+
+func newCell(t *testing.T, at coordinates, db *harness.Database) *cell {
+	c := &cell{coordinates: at, db: db, log: testlog.New(), application: &application{
+		t: t, broker: &broker{}, subscriber: at.mode.config, actions: map[string][]action{"a": at.scenario.handler},
+		stalled: make(chan struct{}, 1), proceed: make(chan struct{}), evidence: evidence{transactions: map[string][]*sql.Tx{}},
+	}}
+	c.a, c.finish = c.payment("a"), sync.OnceFunc(func() { close(c.proceed) })
+	c.config = router.Config{
+		OnDead:   c.refund,
+		Retry:    router.Retry{Tries: 1, Pauses: []time.Duration{backoff}, MaxAttempts: at.path.attempts + 3},
+		Accepted: inboxstore.SubscriberConfig{Lease: backoff, MinRetry: 10 * time.Millisecond, Poll: time.Second},
+	}
+	c.subscriber.IdempotencyKey = func(msg *message.Message) (string, string) {
+		return msg.Metadata.Get("tenant"), msg.Metadata.Get("key")
+	}
+	c.step(at.path.given)
+	c.step(at.scenario.given)
+	return c
+}
+
+func (c *cell) step(fn func(*cell)) {
+	if fn != nil {
+		fn(c)
+	}
+}
+
+// run tells the story and checks its outcome. It returns false if the message should have shared a transaction, but did not.
+func (c *cell) run() bool {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	defer func() {
+		c.finish()
+		c.stopAll()
+		if cancel(); c.t.Failed() {
+			c.t.Logf("log:\n%s", c.log)
+		}
+	}()
+	c.broker.ctx = ctx
+	messages := []*message.Message{c.a}
+	if c.mode.shares() {
+		messages = []*message.Message{c.extra(neighbor, neighbor), c.a}
+	}
+	c.path.enter(c, messages...)
+	waiting := c.stored("a")
+	require.Equal(c.t, c.path.waits, waiting.StateName(), "the message is not on its path")
+	require.Equal(c.t, c.path.state, waiting.State, "the message is not on its path")
+	c.step(c.scenario.waiting)
+
+	c.mu.Lock()
+	if c.evidence.fromBroker = nil; c.mode.shares() {
+		c.rendezvous = &rendezvous{both: make(chan struct{})}
+	}
+	clear(c.evidence.transactions)
+	c.mu.Unlock()
+	c.path.release(c, messages...)
+	if c.scenario.running != nil {
+		c.await("a stalled delivery", func() bool { return len(c.stalled) > 0 })
+		c.scenario.running(c)
+		c.finish()
+		for _, replaced := range c.replicas[:len(c.replicas)-1] {
+			replaced.stop() // waits for its deliveries, which the broker has forgotten
+		}
+	}
+	c.settle()
+	tookMode := c.checkEvidence()
+	c.step(c.scenario.then)
+	require.Equal(c.t, c.want(), c.outcome())
+	return tookMode
+}
+
+func (c *cell) checkEvidence() (tookMode bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if sources := c.evidence.fromBroker; len(sources) > 0 {
+		require.Equal(c.t, c.path.state == "", sources[0], "whether the broker delivered the message")
+	}
+	calls, shared := c.evidence.transactions["a"], false
+	for _, tx := range calls {
+		require.Equal(c.t, c.mode.leased(), tx == nil, "whether the handler ran without a transaction")
+		shared = shared || slices.Contains(c.evidence.transactions[neighbor], tx)
+	}
+	if !c.shares() {
+		require.False(c.t, shared, "the message shared a transaction")
+	}
+	return shared || !c.shares() || len(calls) == 0 || c.late
+}
+
+func (c *cell) orderingKey(msg *message.Message) string {
+	if c.subscriber.OrderingKey == nil {
+		return ""
+	}
+	return c.subscriber.OrderingKey(msg)
+}
+
+func (c *cell) await(what string, done func() bool) {
+	c.t.Helper()
+	for began, delay := time.Now(), 2*time.Millisecond; !done(); delay = min(2*delay, 50*time.Millisecond) {
+		if time.Since(began) > patience {
+			c.t.Fatalf("timed out waiting for %s; states: %s", what, c.states())
+		}
+		time.Sleep(delay)
+	}
+}
+
+func (c *cell) settle() {
+	c.t.Helper()
+	c.await("the messages to settle", func() bool { return c.active.Load() == 0 && c.idle() })
+}
+
+// idle reports whether no message is unacked, leased or due. It reads the table, because the store's methods give no
+// consistent view of several messages.
+func (c *cell) idle() bool {
+	const due = `SELECT seq FROM inbox_stored AS s WHERE state = 'leased' OR state = 'accepted' AND due_at < %[1]s AND %[2]t AND NOT EXISTS (
+		SELECT 1 FROM inbox_stored AS e WHERE e.ordering_key = s.ordering_key AND e.seq < s.seq AND e.state = 'accepted' AND e.due_at >= %[1]s)`
+	return c.broker.unacked.Load() == 0 && c.query(fmt.Sprintf(due, c.timestamp(2*time.Minute), !c.paused)) == nil
+}
+
+// timestamp returns the SQL for the time d from now.
+func (c *cell) timestamp(d time.Duration) string {
+	if c.db.Engine == "postgres" {
+		return fmt.Sprintf("now() + interval '%d ms'", d.Milliseconds())
+	}
+	return fmt.Sprint(time.Now().Add(d).UnixMicro())
+}
+
+func (c *cell) query(statement string) (column []string) {
+	require.NoError(c.t, sqlx.NewDb(c.db.DB, c.db.Engine).Select(&column, statement))
+	return column
+}
+
+func (c *cell) outcome() outcome {
+	for c.settle(); c.hurried && c.hasten(c.extras...) > 0; {
+		c.settle()
+	}
+	c.stopAll()
+	story := func(ids []string) string {
+		return strings.Join(slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(c.extras, id) }), " ")
+	}
+	events := func(topic string) []string {
+		return c.query("SELECT payload FROM outbox_messages WHERE topic = '" + topic + "' ORDER BY seq")
+	}
+	output := events(returned)
+	require.ElementsMatch(c.t, events(published), output, "published and returned events")
+	effects := c.query("SELECT id FROM ledger WHERE kind = 'effect' ORDER BY position")
+	for _, ids := range [][]string{effects, output} {
+		require.ElementsMatch(c.t, append(strings.Fields(story(ids)), c.extras...), ids, "each healthy message takes effect once")
+	}
+	if c.hurried {
+		c.runs = nil
+	}
+	return outcome{
+		runs: story(c.runs), effects: story(effects), events: story(output),
+		hooks:   strings.Join(c.query("SELECT id FROM ledger WHERE kind = 'hook' ORDER BY position"), " "),
+		letters: strings.Join(c.letters.IDs(), " "), states: c.states(), seen: strings.Join(slices.Compact(c.seen), "; "),
+	}
+}

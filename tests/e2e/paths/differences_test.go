@@ -1,0 +1,182 @@
+package paths_test
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A scope selects the cells with any of the paths and any of the modes. An empty list selects all.
+type scope struct{ paths, modes string }
+
+func (s scope) has(at coordinates) bool {
+	in := func(list, name string) bool { return list == "" || slices.Contains(strings.Split(list, ", "), name) }
+	return in(s.paths, at.path.name) && in(s.modes, at.mode.name)
+}
+
+const (
+	retryQueue    = "retried, paused, blocked, replayed"
+	acceptedQueue = "accepted, intake"
+	inTransaction = "transactional, shared, batch"
+)
+
+// A difference is a deliberate rule that applies only to some cells. The manual lists its scope and its rule.
+type difference struct {
+	scope
+	rule, reason string
+	changes      map[string]outcome // by scenario; see outcome.but
+	separate     bool               // the message shares no transaction
+}
+
+var differences = []difference{
+	{
+		scope:  scope{paths: acceptedQueue},
+		rule:   "A waiting or retrying message reserves its ID and idempotency key, so its duplicates are skipped. On other paths, a duplicate can run instead.",
+		reason: "Accept must report duplicates immediately. A broker's retry reserves nothing, so that a corrected resend can run.",
+		changes: map[string]outcome{
+			"A2 twin of a waiting message that is declined":    {runs: "a", effects: none, events: none, states: "a dead"},
+			"A2 B14 twin of a retrying message":                {runs: "a a", effects: none, events: none, hooks: "a", states: "a dead"},
+			"A6 accepted twin of a running message that fails": once("a a"),
+			"B11 copy of a retrying message":                   {seen: "a retrying(1)"},
+		},
+	},
+	{
+		scope:   scope{paths: acceptedQueue},
+		rule:    "An edit keeps the idempotency key. On other paths, the key is computed again.",
+		reason:  "The key belongs to the envelope, and the handler has no function that computes it.",
+		changes: map[string]outcome{"B10 edit of the key": {runs: "a a b", effects: "a b", events: "a b", states: "a processed, a edited, b processed"}},
+	},
+	{
+		scope:   scope{paths: acceptedQueue},
+		rule:    "`HandleTimeout` cancels the handler. Other paths have a time limit only if the subscriber cancels deliveries at an ack deadline.",
+		reason:  "No broker times out these messages. A retry must have as much time as its first delivery.",
+		changes: map[string]outcome{"B12 handler exceeds HandleTimeout": {effects: none, events: none, states: "a retrying(1)"}},
+	},
+	{
+		scope:  scope{paths: "retried, replayed, " + acceptedQueue},
+		rule:   "If the dead-letter topic or a middleware swallows the error, the message also becomes dead, and **the dead hook runs**. On other paths, the inbox keeps nothing.",
+		reason: "The inbox has taken responsibility for the message, and released programs compensate each of its dead letters.",
+		changes: map[string]outcome{
+			"A28 middleware swallows the error": {hooks: "a", states: "a dead"},
+			"B6 dead-letter topic and requeue":  {hooks: "a", seen: "100 from payments [a dead]"},
+		},
+	},
+	{
+		scope:   scope{paths: "retried, replayed"},
+		rule:    "If a middleware drops a message that it passed on earlier, the message becomes dead without the hook.",
+		reason:  "A deduplicating middleware would otherwise lose the message.",
+		changes: map[string]outcome{"A28 middleware drops the message": {seen: "a dead"}},
+	},
+	{
+		scope:   scope{paths: acceptedQueue},
+		rule:    "If a middleware drops a new message, `Find` reports it as processed. As on every path, a duplicate can still run.",
+		reason:  "The stored row needs a final state.",
+		changes: map[string]outcome{"A28 middleware drops the message": {seen: "a processed"}},
+	},
+	{
+		scope:   scope{paths: "retried, blocked, replayed, " + acceptedQueue},
+		rule:    "The message lacks the context values of transports other than Kafka.",
+		reason:  "A context cannot be stored.",
+		changes: map[string]outcome{"B12 context value": {seen: "<nil>"}},
+	},
+	{
+		scope:   scope{paths: "accepted"},
+		rule:    "Nil and empty payloads are not distinguished.",
+		reason:  "The row has no delivery header, so the driver decides.",
+		changes: map[string]outcome{"B11 nil payload": {seen: "nil and empty are confused"}, "B11 empty payload": {seen: "nil and empty are confused"}},
+	},
+	{
+		scope:   scope{paths: "intake"},
+		rule:    "Immediate retries are off.",
+		reason:  "They would exceed the throttle's rate.",
+		changes: map[string]outcome{"A12 immediate retries": {runs: "a", effects: none, events: none, states: "a retrying(1)"}},
+	},
+	{
+		scope:    scope{paths: retryQueue, modes: "shared"},
+		rule:     "Each message gets a separate transaction.",
+		reason:   "A message in the retry queue is likely to fail, which would roll back the others.",
+		separate: true,
+	},
+	{
+		scope:  scope{modes: "leased"},
+		rule:   "If a delivery fails, the handler's outgoing messages are discarded, but its other effects remain.",
+		reason: "The handler has no transaction.",
+		changes: map[string]outcome{
+			"A10 invalid output": {effects: "a"}, "A5 success after a timeout": {effects: "a"}, "B6 nack": {effects: "a"},
+		},
+	},
+	{
+		scope:   scope{modes: "leased"},
+		rule:    "`Accept` skips a duplicate of a running message, even if that run then fails.",
+		reason:  "The lease is a committed reservation, so Accept has no lock to wait for.",
+		changes: map[string]outcome{"A6 accepted twin of a running message that fails": once("a a")},
+	},
+}
+
+// impossible lists the cells that cannot run.
+var impossible = []struct {
+	scope
+	scenarios *regexp.Regexp
+	reason    string
+}{
+	{scope{paths: "intake", modes: "shared, batch"}, regexp.MustCompile(""), "The router rejects a throttled handler in these modes."},
+	{scope{paths: "broker"}, regexp.MustCompile("a waiting message"), "The inbox does not know a message that waits in its broker."},
+	{scope{paths: "paused"}, regexp.MustCompile("context value"), "The router holds such a message instead of storing it."},
+	{scope{paths: "accepted"}, regexp.MustCompile("binary metadata"), "Accept rejects the envelope."},
+	{scope{modes: "leased"}, regexp.MustCompile("unique violation|after a rollback"), "The handler has no transaction."},
+	{scope{modes: inTransaction}, regexp.MustCompile("^A15|a leased message"), "The handler's transaction locks the message against a takeover or an erasure."},
+}
+
+func (at coordinates) impossible() bool {
+	for _, i := range impossible {
+		if i.has(at) && i.scenarios.MatchString(at.scenario.name) {
+			return true
+		}
+	}
+	return false
+}
+
+func (at coordinates) want() outcome {
+	want := at.scenario.want
+	for _, d := range differences {
+		if d.has(at) {
+			want = want.but(d.changes[at.scenario.name])
+		}
+	}
+	return want
+}
+
+func (at coordinates) shares() bool {
+	return at.mode.shares() && !slices.ContainsFunc(differences, func(d difference) bool { return d.separate && d.has(at) })
+}
+
+func TestEveryDifferenceChangesACell(t *testing.T) {
+	for _, d := range differences {
+		require.NotEmpty(t, d.reason, d.rule)
+		require.True(t, d.separate || len(d.changes) > 0, d.rule)
+		for name, changes := range d.changes {
+			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
+			require.GreaterOrEqual(t, i, 0, "no scenario is named %q", name)
+			require.NotEqual(t, scenarios[i].want, scenarios[i].want.but(changes), name)
+			require.True(t, slices.ContainsFunc(scenarios[i].cells(), d.has), name)
+		}
+	}
+}
+
+func TestManualListsTheDifferences(t *testing.T) {
+	want := "| Paths | Modes | Rule |\n|---|---|---|\n"
+	for _, d := range differences {
+		want += fmt.Sprintf("| %s | %s | %s |\n", cmp.Or(d.paths, "all"), cmp.Or(d.modes, "all"), d.rule)
+	}
+	page, err := os.ReadFile("../../../docs/paths.md")
+	require.NoError(t, err)
+	table := regexp.MustCompile(`\| Paths .*\n(\|.*\n)+`).FindString(strings.ReplaceAll(string(page), "\r", ""))
+	withoutLinks := regexp.MustCompile(`\[(.*?)\]\(.*?\)`).ReplaceAllString(table, "$1")
+	require.Equal(t, want, withoutLinks)
+}

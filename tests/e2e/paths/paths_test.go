@@ -1,0 +1,101 @@
+package paths_test
+
+import (
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/router"
+)
+
+// A path is a way in which a message reaches its handler.
+type path struct {
+	name      string
+	given     func(*cell)
+	enter     func(*cell, ...*message.Message) // starts a replica, and leaves the messages waiting
+	release   func(*cell, ...*message.Message)
+	waits     string      // the name of the waiting message's state
+	state     inbox.State // empty if the inbox does not store the message
+	attempts  int         // the attempts that the path uses up
+	accepts   bool        // producers call Accept
+	throttled bool
+}
+
+var paths = []path{
+	{
+		name:    "broker",
+		enter:   func(c *cell, _ ...*message.Message) { c.start() },
+		release: func(c *cell, messages ...*message.Message) { c.broker.publish(messages...) },
+	},
+	{
+		name: "retried", waits: "retrying", state: inbox.StateWaiting, attempts: 1,
+		enter: func(c *cell, messages ...*message.Message) {
+			c.start()
+			c.sendFailing(messages...)
+			if c.mode.batch != nil { // a process does not batch a message that it has seen fail
+				c.stop()
+				c.start()
+			}
+		},
+		release: func(c *cell, messages ...*message.Message) { c.hasten(message.Messages(messages).IDs()...) },
+	},
+	{
+		name: "paused", waits: "paused", state: inbox.StateWaiting,
+		enter: sendDuringPause, release: resume,
+	},
+	{
+		name: "blocked", waits: "blocked", state: inbox.StateWaiting, given: ordered,
+		enter: func(c *cell, messages ...*message.Message) {
+			c.start()
+			for _, msg := range messages {
+				c.sendFailing(c.extra("before-"+msg.UUID, msg.Metadata.Get("account")))
+			}
+			c.send(messages...)
+		},
+		release: func(c *cell, _ ...*message.Message) { c.hasten("before-a", "before-"+neighbor) },
+	},
+	{
+		name: "replayed", waits: "paused", state: inbox.StateAccepted,
+		enter: func(c *cell, messages ...*message.Message) {
+			c.start()
+			c.sendFailing(messages...)
+			c.giveUpAll() // runs no hook
+			c.pause()
+			c.replayAll()
+		},
+		release: resume,
+	},
+	{
+		name: "accepted", waits: "paused", state: inbox.StateAccepted, accepts: true,
+		enter: sendDuringPause, release: resume,
+	},
+	{
+		name: "intake", waits: "paused", state: inbox.StateAccepted, throttled: true,
+		enter: sendDuringPause, release: resume,
+	},
+}
+
+func sendDuringPause(c *cell, messages ...*message.Message) {
+	c.pause()
+	c.send(messages...)
+}
+
+func resume(c *cell, _ ...*message.Message) { c.resume() }
+
+// A mode is a way in which a handler runs.
+type mode struct {
+	name   string
+	config router.SubscriberConfig
+	batch  *router.BatchConfig
+}
+
+var modes = []mode{
+	{name: "transactional"},
+	{name: "shared", config: router.SubscriberConfig{Batch: 10}},
+	{name: "batch", batch: &router.BatchConfig{MaxMessages: 2, Wait: time.Millisecond, PublishTopic: returned}},
+	{name: "leased", config: router.SubscriberConfig{Mode: router.Leased}},
+}
+
+func (m mode) leased() bool { return m.config.Mode == router.Leased }
+func (m mode) shares() bool { return m.config.Batch > 1 || m.batch != nil }

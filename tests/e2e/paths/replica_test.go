@@ -1,0 +1,127 @@
+package paths_test
+
+import (
+	"context"
+	"database/sql"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A replica is a process of the application.
+type replica struct {
+	inbox  *inboxstore.Store
+	outbox *outboxstore.Store
+	link   *link
+	stop   func()
+}
+
+// These stores skip the schema check at startup, which takes longer than a scenario.
+type (
+	uncheckedInbox  struct{ *inboxstore.Store }
+	uncheckedOutbox struct{ *outboxstore.Store }
+)
+
+func (uncheckedInbox) Check(context.Context) error  { return nil }
+func (uncheckedOutbox) Check(context.Context) error { return nil }
+
+// start starts a replica, which receives the broker's unacked messages and the story's further steps.
+func (c *cell) start() {
+	p, beginner := &replica{link: &link{Beginner: c.db.Beginner}}, c.db.Beginner
+	if c.unreliable { // a link hides the driver's optional methods
+		beginner = p.link
+	}
+	work := uow.New(beginner, c.db.Dialect)
+	p.inbox, p.outbox = inboxstore.New(work), outboxstore.New(work)
+	c.config.Inbox, c.config.Outbox = uncheckedInbox{p.inbox}, uncheckedOutbox{p.outbox}
+	r, err := router.New(c.config, c.log)
+	require.NoError(c.t, err)
+	c.addHandler(r, p).AddMiddleware(c.middleware(p))
+	result := make(chan error, 1)
+	go func() { result <- r.Run(context.Background()) }()
+	testutil.AwaitRunning(c.t, r, result)
+	p.stop = sync.OnceFunc(func() {
+		_ = r.Close() // fails if the shutdown interrupts a handler
+		<-result
+	})
+	c.replica, c.replicas = p, append(c.replicas, p)
+}
+
+func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
+	settings := c.subscriber
+	if c.mode.leased() {
+		settings.Lease = c.config.Accepted.Lease
+	}
+	subscriber := router.Configure(c.broker, settings)
+	if c.path.throttled {
+		r.AddConsumerHandler("intake", topic, subscriber, throttle.Intake(p.inbox, consumer, func(e *outboxstore.Envelope) error {
+			e.OrderingKey = c.orderingKey(e.Message)
+			return nil
+		}))
+		throttled, err := throttle.NewSubscriber(p.inbox, throttle.Config{Consumer: consumer, Total: throttle.Rule{Running: 4}})
+		require.NoError(c.t, err)
+		subscriber = router.Configure(throttled, c.mode.config)
+	}
+	if c.mode.batch != nil {
+		return r.AddBatchHandler(consumer, topic, subscriber, *c.mode.batch, c.handleBatch)
+	}
+	return r.AddHandler(consumer, topic, subscriber, returned, nil, c.handle)
+}
+
+func (c *cell) stopAll() {
+	for _, p := range c.replicas {
+		p.stop()
+	}
+}
+
+// A link is a replica's connection to the database, which can freeze or break.
+type link struct {
+	uow.Beginner
+	frozen sync.RWMutex // each transaction holds the read lock
+	breaks atomic.Pointer[breakage]
+}
+
+// A breakage replaces the commit that follows a call of the handler.
+type breakage struct {
+	after  *call
+	commit func(uow.Conn) error
+}
+
+func (l *link) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+	l.frozen.RLock()
+	conn, err := l.Beginner.Begin(ctx, opts)
+	if err != nil {
+		l.frozen.RUnlock()
+		return nil, err
+	}
+	return &linkConn{conn, l, visitIn(ctx), sync.OnceFunc(l.frozen.RUnlock)}, nil
+}
+
+type linkConn struct {
+	uow.Conn
+	link  *link
+	visit *visit
+	end   func()
+}
+
+func (c *linkConn) Commit(ctx context.Context) error {
+	defer c.end()
+	if b := c.link.breaks.Load(); b != nil && (b.after.tx == c.Native() || b.after.visit == c.visit) && c.link.breaks.CompareAndSwap(b, nil) {
+		return b.commit(c.Conn)
+	}
+	return c.Conn.Commit(ctx)
+}
+
+func (c *linkConn) Rollback(ctx context.Context) error {
+	defer c.end()
+	return c.Conn.Rollback(ctx)
+}

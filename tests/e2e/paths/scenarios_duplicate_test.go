@@ -1,0 +1,68 @@
+package paths_test
+
+// A copy has the ID of "a". A twin has only its idempotency key.
+var duplicateScenarios = []scenario{
+	{
+		name: "A1 A2 duplicates of a processed message",
+		then: func(c *cell) { c.resend(); c.send(with(with(c.payment("A"), "key", "key-a"), "tenant", "other")) },
+		want: outcome{runs: "a A", effects: "a A", events: "a A", states: "a processed, A processed"},
+	},
+	{
+		name:    "B11 copy of a waiting message",
+		waiting: func(c *cell) { c.accept(c.a); c.settle(); c.broker.publish(c.a); c.settle() },
+		want:    once("a"),
+	},
+	{
+		name: "A2 twin of a waiting message", given: ordered,
+		waiting: func(c *cell) { c.send(c.twin()) },
+		want:    once("a"),
+	},
+	{
+		name: "A2 twin of a waiting message that is declined", given: ordered, handler: []action{decline},
+		waiting: func(c *cell) { c.send(c.twin()) },
+		want:    outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a dead, twin processed"},
+	},
+	{
+		name: "A6 duplicates of a running message", handler: []action{stallThen(succeed)},
+		running: func(c *cell) {
+			c.meanwhile(func() { c.broker.publish(c.a, c.twin()); c.accept(c.a); c.accept(c.twin()) })
+		},
+		want: once("a"),
+	},
+	{
+		name: "A6 accepted twin of a running message that fails", handler: []action{stallThen(fail)},
+		running: func(c *cell) { c.meanwhile(func() { c.accept(with(c.twin(), "account", "other")) }) },
+		then:    (*cell).retry,
+		want:    outcome{runs: "a twin", effects: "twin", events: "twin", states: "twin processed"},
+	},
+	{
+		name: "B6 failing copies of a retrying message", handler: []action{fail},
+		then: func(c *cell) { c.sendFailing(c.a, c.a, c.a); c.look(); c.retry() },
+		want: once("a a", "a retrying(1)"),
+	},
+	{
+		name: "B11 copy of a retrying message", handler: []action{fail},
+		then: func(c *cell) { c.send(c.a); c.look(); c.retry() },
+		want: once("a a", "a processed"),
+	},
+	{
+		name: "A2 B14 twin of a retrying message", handler: []action{fail, decline},
+		then: func(c *cell) { c.send(with(c.twin(), "account", "other")); c.retry() },
+		want: outcome{runs: "a twin", effects: "twin", events: "twin", states: "twin processed"},
+	},
+	{
+		name: "A4 B7 copy of a dead message", handler: []action{decline},
+		then: func(c *cell) { c.send(c.a); c.replayAll() },
+		want: once("a a").but(outcome{hooks: "a"}),
+	},
+	{
+		name: "A2 B7 twin of a dead message", handler: []action{decline},
+		then: func(c *cell) { c.send(c.twin()); c.replayAll() },
+		want: outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a dead, twin processed"},
+	},
+	{
+		name: "B14 declined duplicates of a dead message", handler: []action{decline, decline},
+		then: func(c *cell) { c.script("twin", decline); c.send(c.a, c.twin()) },
+		want: refunded("a a twin").but(outcome{states: "a dead, twin dead"}),
+	},
+}

@@ -1,0 +1,128 @@
+package paths_test
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	retry "github.com/cenkalti/backoff/v5"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+var failedOnce = outcome{runs: "a", states: "a retrying(1)"}
+
+var failureScenarios = []scenario{
+	{
+		name: "B6 B14 last attempt",
+		given: func(c *cell) {
+			c.script("a", slices.Repeat([]action{func(h *call) error {
+				n, err := middleware.Attempt(h.msg.Context())
+				h.see("attempt %d", n-c.path.attempts)
+				return errors.Join(errUnavailable, err)
+			}}, 3)...)
+		},
+		then: func(c *cell) { c.retry(); c.retry(); c.see("%s", c.stored("a").LastError) },
+		want: refunded("a a a", "attempt 1", "attempt 2", "attempt 3", errUnavailable.Error()),
+	},
+	{
+		name: "A12 immediate retries", handler: []action{fail, fail},
+		given: func(c *cell) { c.config.Retry.Tries, c.config.Retry.Interval = 3, time.Millisecond },
+		want:  once("a a a"),
+	},
+	{
+		name: "B6 permanent error", handler: []action{returns(io.ErrUnexpectedEOF)},
+		given: func(c *cell) {
+			c.config.Retry.Permanent = func(err error) bool { return errors.Is(err, io.ErrUnexpectedEOF) }
+		},
+		want: refunded("a"),
+	},
+	{
+		name: "B6 RetryAfter", handler: []action{returns(retry.RetryAfter(5 * 60 * 60))},
+		then: func(c *cell) { f := c.stored("a"); c.see("due in over %s", f.At.Sub(f.Now).Truncate(4*time.Hour)) },
+		want: failedOnce.but(outcome{seen: "due in over 4h0m0s"}),
+	},
+	{name: "A5 panic", handler: []action{crash}, want: failedOnce},
+	{name: "A5 ack before an error", handler: []action{func(c *call) error { c.msg.Ack(); return errUnavailable }}, want: failedOnce},
+	{
+		name:    "B6 errors that resemble an interruption",
+		handler: []action{returns(errors.Join(inbox.ErrInFlight, inbox.ErrLeaseLost, context.Canceled, driver.ErrBadConn))},
+		want:    failedOnce,
+	},
+	{
+		name: "A7 unique violation",
+		handler: []action{func(c *call) error {
+			_, err := c.tx.ExecContext(c.msg.Context(), "INSERT INTO ledger SELECT * FROM ledger")
+			return err
+		}},
+		want: failedOnce,
+	},
+	{
+		name: "A9 B14 success after a rollback", handler: []action{rollBack, rollBack, rollBack, decline},
+		then: func(c *cell) {
+			c.retry()
+			c.retry()
+			c.look()
+			c.see("hooks: %s", c.query("SELECT id FROM ledger WHERE kind = 'hook'"))
+			c.replay()
+		},
+		want: refunded("a a a a", "a dead", "hooks: []"),
+	},
+	{
+		name: "B6 nack", handler: []action{nack, fail},
+		given: func(c *cell) { c.config.Accepted.MinRetry, c.config.Accepted.MaxRetry = backoff, backoff },
+		then:  (*cell).retry,
+		want:  failedOnce.but(outcome{runs: "a a"}),
+	},
+	{
+		name: "A5 success after a timeout",
+		given: func(c *cell) {
+			c.around, c.hurried = always[message.HandlerMiddleware](builtin.Timeout(timeout)), true
+		},
+		handler: always[action](func(c *call) error { _ = stallUnlessCanceled(c); return nil }),
+		want:    outcome{states: "a retrying(1)"},
+	},
+	{name: "A28 middleware drops the message", given: instead(nil), then: func(c *cell) { c.look(); c.send(c.a) }, want: once("a", "")},
+	{name: "B14 middleware rejects the message", given: instead(middleware.Permanent(errUnavailable)), want: refunded("")},
+	{name: "A28 middleware swallows the error", given: afterward(nil), handler: []action{fail}, want: outcome{runs: "a"}},
+	{name: "A28 middleware fails after the commit", given: afterward(middleware.Permanent(errUnavailable)), want: once("a")},
+}
+
+func crash(*call) error { panic("bug") }
+
+func rollBack(c *call) error { return c.tx.Rollback() }
+
+// intercept adds a middleware to the first delivery of "a". fn calls next to run the handler.
+func intercept(fn func(c *cell, next func() error) error) func(*cell) {
+	return func(c *cell) {
+		c.around = append(c.around, func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				return nil, fn(c, func() error { _, err := next(msg); return err })
+			}
+		})
+	}
+}
+
+// instead returns err without calling the handler.
+func instead(err error) func(*cell) {
+	return intercept(func(*cell, func() error) error { return err })
+}
+
+// afterward replaces the handler's result with err.
+func afterward(err error) func(*cell) {
+	return intercept(func(_ *cell, next func() error) error { _ = next(); return err })
+}
+
+func nack(c *call) error {
+	c.msg.Nack()
+	return nil
+}
+
+// always repeats a step of the script, for a story in which any number of deliveries can be interrupted.
+func always[T any](step T) []T { return slices.Repeat([]T{step}, 100) }

@@ -1,0 +1,80 @@
+package paths_test
+
+import (
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+)
+
+var operatorScenarios = []scenario{
+	{name: "F3 cancel a waiting message", waiting: (*cell).cancel, then: (*cell).resend, want: outcome{states: "a canceled", seen: "in time: true"}},
+	{
+		name: "F3 cancel a running message", handler: []action{stallThen(succeed)},
+		running: func(c *cell) { c.meanwhile(c.cancel) },
+		want:    once("a", "in time: false"),
+	},
+	{
+		name: "F3 reschedule a retrying message", handler: []action{fail},
+		then: func(c *cell) {
+			result, err := c.inbox.Reschedule(c.t.Context(), consumer, "a", time.Now())
+			require.NoError(c.t, err)
+			c.see("in time: %t", result.InTime)
+		},
+		want: once("a a", "in time: true"),
+	},
+	{name: "F5 erase a waiting message", waiting: (*cell).erase, then: resendErased, want: outcome{states: "a canceled"}},
+	{
+		name: "F5 erase a dead message", handler: []action{decline},
+		then: func(c *cell) { c.cancel(); c.erase(); c.replayAll(); resendErased(c) },
+		want: outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a canceled, twin processed", seen: "in time: false"},
+	},
+	{
+		name: "F5 erase a leased message that then fails", handler: []action{stallThen(decline)},
+		running: (*cell).erase, then: resendErased,
+		want: outcome{runs: "a", states: "a canceled"},
+	},
+	{
+		name: "F5 handler erases its message",
+		handler: []action{func(c *call) error {
+			_, err := c.inbox.Erase(c.msg.Context(), inbox.Erasure{MessageID: "a"})
+			return err
+		}},
+		then: resendErased, want: once("a"),
+	},
+	{
+		name: "A18 purge keeps unfinished messages and their hook", handler: []action{fail, decline, decline},
+		then: func(c *cell) { purge(c); c.look(); c.retry(); purge(c); c.replay() },
+		want: refunded("a a a", "a retrying(1)"),
+	},
+	{
+		name: "A18 copy after the retention period",
+		then: func(c *cell) { purge(c); c.send(c.a) },
+		want: outcome{runs: "a a", effects: "a a", events: "a a", states: "a processed"},
+	},
+}
+
+// resendErased sends duplicates, and observes any content or error of "a" that the inbox then holds.
+func resendErased(c *cell) {
+	c.resend()
+	for _, payload := range c.query("SELECT payload FROM inbox_stored WHERE message_id = 'a' AND length(payload) > 0") {
+		c.see("payload %s", payload)
+	}
+	attempts, err := c.inbox.Attempts(c.t.Context(), consumer, "a")
+	require.NoError(c.t, err)
+	for _, attempt := range attempts {
+		c.see("error %s", attempt.Error)
+	}
+}
+
+// purge lets the retention period of processed messages pass.
+func purge(c *cell) {
+	time.Sleep(5 * time.Millisecond)
+	for deleted := int64(1); deleted > 0; {
+		var err error
+		deleted, err = c.inbox.Purge(c.t.Context(), inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: backoff}, 100)
+		require.NoError(c.t, err)
+	}
+}

@@ -1,0 +1,55 @@
+package paths_test
+
+var orderScenarios = []scenario{
+	{
+		name: "B13 successors of a waiting message", given: ordered, handler: []action{fail},
+		waiting: sendSuccessors,
+		then:    (*cell).retry,
+		want:    inOrder("a a b c", "a b c"),
+	},
+	{
+		name: "B11 B13 retry blocks only its key", given: ordered, handler: []action{fail},
+		then: func(c *cell) {
+			sendSuccessors(c)
+			c.send(with(c.payment("d"), "account", "other"))
+			c.look()
+			c.retry()
+		},
+		want: inOrder("a d a b c", "d a b c").but(outcome{
+			seen: "a retrying(1), b blocked, c blocked, d processed", states: "a processed, b processed, c processed, d processed",
+		}),
+	},
+	{
+		name: "B7 B13 replay follows its successors", given: ordered, handler: []action{fail, decline},
+		then: func(c *cell) { c.script("b", fail); sendSuccessors(c); c.retry(); c.replay(); c.hasten("b") },
+		want: inOrder("a a b b c a", "b c a").but(outcome{hooks: "a"}),
+	},
+	{
+		name: "B7 giving up unblocks the key", given: ordered, handler: []action{fail},
+		then: func(c *cell) { sendSuccessors(c); c.giveUp() },
+		want: inOrder("a b c", "b c").but(outcome{states: "a dead, b processed, c processed"}),
+	},
+	{
+		name: "F3 canceling unblocks the key", given: ordered, handler: []action{fail},
+		then: func(c *cell) { sendSuccessors(c); c.cancel() },
+		want: inOrder("a b c", "b c").but(outcome{states: "a canceled, b processed, c processed", seen: "in time: true"}),
+	},
+	{
+		name: "B6 B13 nack blocks the key", handler: []action{func(c *call) error { c.msg.Nack(); return errUnavailable }},
+		given: func(c *cell) { ordered(c); c.config.Accepted.MinRetry, c.config.Accepted.MaxRetry = backoff, backoff },
+		then:  func(c *cell) { sendSuccessors(c); c.retry() },
+		want:  inOrder("a a b c", "a b c"),
+	},
+}
+
+// sendSuccessors sends two messages with the ordering key of "a": "b" through the broker, and then "c" through Accept.
+func sendSuccessors(c *cell) {
+	c.broker.publish(c.payment("b"))
+	c.settle()
+	c.accept(c.payment("c"))
+	c.settle()
+}
+
+func inOrder(runs, effects string) outcome {
+	return outcome{runs: runs, effects: effects, events: effects, states: "a processed, b processed, c processed"}
+}

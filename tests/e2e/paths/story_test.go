@@ -1,0 +1,204 @@
+package paths_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// This file has the steps of which stories consist. Unless its comment says otherwise, a step waits for its consequences.
+
+// payment returns a new message with a separate idempotency key, and the ordering key of "a".
+func (c *cell) payment(id string) *message.Message {
+	if !slices.Contains(c.ids, id) {
+		c.ids = append(c.ids, id)
+	}
+	return newPayment(id, "account")
+}
+
+// twin returns a message with the idempotency key of "a".
+func (c *cell) twin() *message.Message { return with(c.payment("twin"), "key", "key-a") }
+
+// extra returns a message that is not part of the outcome, and must take effect once.
+func (c *cell) extra(id, account string) *message.Message {
+	c.extras = append(c.extras, id)
+	return newPayment(id, account)
+}
+
+func newPayment(id, account string) *message.Message {
+	msg := message.NewMessage(id, []byte("100"))
+	msg.Metadata = message.Metadata{"tenant": tenant, "key": "key-" + id, "account": account}
+	return msg
+}
+
+func with(msg *message.Message, key, value string) *message.Message {
+	msg.Metadata.Set(key, value)
+	return msg
+}
+
+func ordered(c *cell) {
+	c.subscriber.OrderingKey = func(msg *message.Message) string { return msg.Metadata.Get("account") }
+}
+
+// offer sends a message as the path's producer does, and does not wait.
+func (c *cell) offer(msg *message.Message) {
+	if c.path.accepts {
+		c.accept(msg)
+	} else {
+		c.broker.publish(msg)
+	}
+}
+
+// accept calls Accept, and does not wait.
+func (c *cell) accept(msg *message.Message) {
+	_, err := c.inbox.AcceptOwn(c.t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
+		Topic: topic, Message: msg.Copy(), Tenant: msg.Metadata.Get("tenant"), IdempotencyKey: msg.Metadata.Get("key"), OrderingKey: c.orderingKey(msg),
+	}})
+	require.NoError(c.t, err)
+}
+
+func (c *cell) send(messages ...*message.Message) {
+	for _, msg := range messages {
+		c.offer(msg)
+		c.settle()
+	}
+}
+
+// sendFailing leaves the messages retrying.
+func (c *cell) sendFailing(messages ...*message.Message) {
+	c.outage.Store(true)
+	c.send(messages...)
+	c.outage.Store(false)
+}
+
+// resend sends the duplicates of "a" by ID and by key, through the broker and through Accept.
+func (c *cell) resend() {
+	for _, msg := range []*message.Message{with(c.payment("a"), "key", ""), c.a, c.twin()} {
+		c.broker.publish(msg)
+		c.settle()
+		c.accept(msg)
+		c.settle()
+	}
+}
+
+// meanwhile runs fn beside a stalled handler. fn may need the locks of the handler's transaction, so such a handler
+// proceeds after a moment.
+func (c *cell) meanwhile(fn func()) {
+	if !c.mode.leased() {
+		time.AfterFunc(moment, c.finish)
+	}
+	fn()
+	time.Sleep(moment) // the handler is slow
+}
+
+// pause restarts the replica, because a running replica can take seconds to notice a pause.
+func (c *cell) pause() {
+	c.stopAll()
+	_, err := inboxstore.New(uow.New(c.db.Beginner, c.db.Dialect)).Pause(c.t.Context(), inbox.Pause{Name: consumer})
+	require.NoError(c.t, err)
+	c.paused = true
+	c.start()
+}
+
+// resume does not wait.
+func (c *cell) resume() {
+	_, err := c.inbox.Resume(c.t.Context(), consumer)
+	require.NoError(c.t, err)
+	c.paused = false
+}
+
+// hasten makes retries due together, and returns their number. It does not wait.
+func (c *cell) hasten(ids ...string) int {
+	var rows []int64
+	for _, id := range ids {
+		if f := c.stored(id); f.At.After(f.Now) {
+			rows = append(rows, f.Seq)
+		}
+	}
+	changed, err := c.inbox.RetryNow(c.t.Context(), rows...)
+	require.NoError(c.t, err)
+	return changed.Changed
+}
+
+func (c *cell) retry() {
+	c.hasten("a")
+	c.settle()
+}
+
+func (c *cell) giveUpAll() { c.done(c.inbox.GiveUpAll(c.t.Context(), inboxstore.DeadFilter{})) }
+func (c *cell) replayAll() { c.done(c.inbox.ReplayAllDead(c.t.Context(), inboxstore.DeadFilter{})) }
+func (c *cell) giveUp()    { c.done(c.inbox.GiveUp(c.t.Context(), c.stored("a").Seq)) }
+func (c *cell) replay()    { c.done(c.inbox.ReplayDead(c.t.Context(), c.stored("a").Seq)) }
+
+func (c *cell) done(_ inboxstore.Changed, err error) {
+	require.NoError(c.t, err)
+	c.settle()
+}
+
+// cancel does not wait.
+func (c *cell) cancel() {
+	result, err := c.inbox.Cancel(c.t.Context(), consumer, "a")
+	require.NoError(c.t, err)
+	c.see("in time: %t", result.InTime)
+}
+
+// erase does not wait.
+func (c *cell) erase() {
+	_, err := c.inbox.Erase(c.t.Context(), inbox.Erasure{MessageID: "a"})
+	require.NoError(c.t, err)
+}
+
+func (c *cell) find(id string) []inbox.Finding {
+	found, err := c.inbox.Find(c.t.Context(), inbox.Lookup{Consumer: consumer, MessageID: id})
+	require.NoError(c.t, err)
+	return found
+}
+
+// stored returns the finding of a message's row, or the zero value.
+func (c *cell) stored(id string) inbox.Finding {
+	for _, f := range c.find(id) {
+		if f.Seq != 0 {
+			return f
+		}
+	}
+	return inbox.Finding{}
+}
+
+func (c *cell) states() string {
+	var states []string
+	for _, id := range c.ids {
+		for _, f := range c.find(id) {
+			state := id + " " + f.StateName()
+			if id == "a" {
+				f.Attempts -= c.path.attempts
+			}
+			if f.StateName() == "retrying" {
+				state += fmt.Sprintf("(%d)", f.Attempts)
+			}
+			states = append(states, state)
+		}
+	}
+	return strings.Join(states, ", ")
+}
+
+// look adds the current states to the observations.
+func (c *cell) look() { c.see("%s", c.states()) }
+
+// once returns the outcome of a story in which only "a" takes effect.
+func once(runs string, seen ...string) outcome {
+	return outcome{runs: runs, effects: "a", events: "a", states: "a processed", seen: strings.Join(seen, "; ")}
+}
+
+// refunded returns the outcome of a story in which "a" becomes dead.
+func refunded(runs string, seen ...string) outcome {
+	return outcome{runs: runs, hooks: "a", states: "a dead", seen: strings.Join(seen, "; ")}
+}
