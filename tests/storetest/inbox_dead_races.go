@@ -89,11 +89,7 @@ func deadForgotten(t *testing.T, b *inboxBench) {
 	b.fail(t, "m", 1)
 	b.die(t, "consumer", "other", "topic", "error")
 	b.requireOutcome(t, inbox.Fresh, id("m"))
-	require.Eventually(t, func() bool {
-		n, err := b.store.(Purger).Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Hour}, 10)
-		require.NoError(t, err)
-		return n == 1
-	}, patience, time.Millisecond)
+	requireOnePurged(t, b.store.(Purger), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Hour})
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"other"}, ids)
 	failing, err := b.letters().Failing(t.Context(), inboxstore.DeadFilter{})

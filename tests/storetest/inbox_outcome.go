@@ -136,13 +136,11 @@ func deadSurvivesFailure(t *testing.T, b *inboxBench, purger Purger) {
 	b.bury(t, id("kept"))
 	_, err := b.deliver(t.Context(), id("kept"), func(context.Context) error { return errPlanned })
 	require.ErrorIs(t, err, errPlanned)
-	purge := func() int64 {
-		n, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: time.Microsecond}, 10)
-		require.NoError(t, err)
-		return n
-	}
-	require.Eventually(t, func() bool { return purge() == 1 }, patience, time.Millisecond, "the failed delivery deleted the dead row")
-	require.Zero(t, purge())
+	keep := inboxstore.Retention{Dead: time.Microsecond}
+	requireOnePurged(t, purger, keep)
+	n, err := purger.Purge(t.Context(), keep, 10)
+	require.NoError(t, err)
+	require.Zero(t, n)
 }
 
 // A redelivered dead message is deduplicated by its idempotency key like any other message.

@@ -20,6 +20,20 @@ func (b *inboxBench) purger(t *testing.T) Purger {
 	return purger
 }
 
+// requireOnePurged checks that a purge deletes exactly one row. It retries until the database clock
+// has advanced. The limit counts attempts, so that a slow machine cannot exhaust it.
+func requireOnePurged(t *testing.T, purger Purger, keep inboxstore.Retention) {
+	t.Helper()
+	var n int64
+	for attempt := 0; n == 0 && attempt < 50; attempt++ {
+		time.Sleep(time.Duration(attempt) * time.Millisecond)
+		var err error
+		n, err = purger.Purge(t.Context(), keep, 10)
+		require.NoError(t, err)
+	}
+	require.EqualValues(t, 1, n, "rows purged with the retention %+v", keep)
+}
+
 func purge(t *testing.T, b *inboxBench) {
 	purger := b.purger(t)
 	const rows, limit, atOnce = 5, 2, time.Microsecond
@@ -57,11 +71,7 @@ func purge(t *testing.T, b *inboxBench) {
 	key := id("m0")
 	key.IdempotencyKey = "m0"
 	b.requireOutcome(t, inbox.Fresh, key) // both its ID and its idempotency key were purged
-	require.Eventually(t, func() bool {
-		n, err := purger.Purge(t.Context(), inboxstore.Retention{Dead: atOnce}, limit)
-		require.NoError(t, err)
-		return n == 1
-	}, patience, time.Millisecond)
+	requireOnePurged(t, purger, inboxstore.Retention{Dead: atOnce})
 	b.requireOutcome(t, inbox.Duplicate, key)
 }
 

@@ -184,11 +184,7 @@ func leasedRowsAreNeverPurged(t *testing.T, b *leasedBench) {
 	lease := b.took(t, key, minute)
 	done := b.took(t, plainKey("b"), minute)
 	require.NoError(t, b.complete(plainKey("b"), done))
-	require.Eventually(t, func() bool { // poll until the database clock has advanced
-		n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
-		require.NoError(t, err)
-		return n == 1
-	}, patience, time.Millisecond)
+	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 	n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
 	require.NoError(t, err)
 	require.Zero(t, n)

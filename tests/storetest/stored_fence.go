@@ -173,19 +173,11 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	held := receive(t, messages)
 	defer held.Nack()
 
-	require.Eventually(t, func() bool { // poll until the database clock has advanced
-		n, err := b.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
-		require.NoError(t, err)
-		return n == 1
-	}, patience, time.Millisecond)
+	requireOnePurged(t, b, inboxstore.Retention{Stored: time.Microsecond})
 	n, err := b.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
 	require.NoError(t, err)
 	assert.Zero(t, n)
-	require.Eventually(t, func() bool {
-		n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
-		require.NoError(t, err)
-		return n == 1
-	}, patience, time.Millisecond)
+	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 	n, err = b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, 10)
 	require.NoError(t, err)
 	assert.Zero(t, n)
@@ -202,11 +194,7 @@ func forgottenMessageIsAcceptedAnew(t *testing.T, b *storedBench) {
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	b.done(t, receive(t, messages))
-	require.Eventually(t, func() bool { // poll until the database clock has advanced
-		n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
-		require.NoError(t, err)
-		return n == 1
-	}, patience, time.Millisecond)
+	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 	require.Equal(t, yes, b.take(t, e)[0].Outcome)
 	b.done(t, receive(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
