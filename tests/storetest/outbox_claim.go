@@ -142,12 +142,41 @@ func onlyTheOldestUnfinishedRowOpensItsKey(t *testing.T, b *outboxBench) {
 }
 
 func aGapEndsALane(t *testing.T, b *outboxBench) {
-	b.add(t, keyed("1", "k"), keyed("2", "k"), keyed("3", "k"))
-	out := b.claim(t, 2)
-	require.Equal(t, []string{"1", "2"}, ids(out))
-	_, err := b.Release(t.Context(), []outboxstore.Release{{Lease: out[0].Lease}})
-	require.NoError(t, err)
-	assert.Equal(t, []string{"1"}, ids(b.claim(t, 10)), "2 is still out, so 3 waits")
+	b.requireClaimStopsAtAGap(t, b.OutboxStore, "outbox_messages", func(e outboxstore.Envelope) { b.add(t, e) })
+}
+
+// requireClaimStopsAtAGap checks that a claim does not pass a leased or locked row in the middle of an
+// ordering key.
+func (b *bench) requireClaimStopsAtAGap(t *testing.T, queue outboxstore.Source, table string, add func(outboxstore.Envelope)) {
+	claim := func(limit int) []outboxstore.Claimed {
+		claimed, err := queue.Claim(t.Context(), request(limit))
+		require.NoError(t, err)
+		return claimed
+	}
+	release := func(c outboxstore.Claimed) {
+		_, err := queue.Release(t.Context(), []outboxstore.Release{{Lease: c.Lease}})
+		require.NoError(t, err)
+	}
+	for _, id := range []string{"1", "2", "3"} {
+		add(keyed(id, "k"))
+	}
+	first := claim(2)
+	require.Equal(t, []string{"1", "2"}, ids(first))
+	release(first[0])
+	add(envelope("x"))
+	add(envelope("y"))
+	second := claim(3)
+	require.Equal(t, []string{"1", "x", "y"}, ids(second), "2 is leased, so 3 waits and does not count toward the limit")
+	if !b.SQL || b.SingleWriter {
+		return
+	}
+	release(second[0])
+	release(first[1])
+	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
+		_, err := query[int64](ctx, b.work, fmt.Sprintf("SELECT seq FROM %s WHERE seq = %d FOR UPDATE", b.work.Dialect().Rewrite(table), first[1].Lease.Seq))
+		assert.Equal(t, []string{"1"}, ids(claim(10)), "2 is locked, so 3 waits")
+		return err
+	}))
 }
 
 func deadRowLetsItsKeyGoOn(t *testing.T, b *outboxBench) {

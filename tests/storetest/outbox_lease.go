@@ -44,6 +44,8 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 	n, err := b.Renew(t.Context(), leases(claimed), time.Minute)
 	require.NoError(t, err)
 	assert.Equal(t, 1, n)
+	_, err = b.Renew(t.Context(), []outboxstore.Lease{{Seq: claimed[0].Lease.Seq, Receipt: "stale"}}, time.Minute)
+	require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a renewal needs the current lease token")
 	time.Sleep(150 * time.Millisecond) // outlast the original lease; there is no event to wait for
 	require.Empty(t, b.claim(t, 1))
 	_, err = b.Complete(t.Context(), leases(claimed), true)

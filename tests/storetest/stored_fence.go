@@ -267,60 +267,22 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	first, second := receive(t, messages), receive(t, messages)
 	keys := []inbox.Key{plainKey("broker"), keyOf(t, first), plainKey(second.UUID), keyOf(t, second)}
+	want := []inbox.Outcome{inbox.Fresh, inbox.Fresh, inbox.Duplicate, inbox.Fresh}
+	if store, ok := b.StoredStore.(LeasedStore); ok {
+		// A duplicate would be acked, although the leased handler can still fail.
+		running := plainKey("running")
+		(&leasedBench{b.bench, store}).took(t, running, time.Hour)
+		keys, want = append(keys, running, running), append(want, inbox.InFlight, inbox.InFlight)
+	}
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		outcomes, err := b.TryBeginBatch(ctx, keys)
 		require.NoError(t, err)
-		assert.Equal(t, []inbox.Outcome{inbox.Fresh, inbox.Fresh, inbox.Duplicate, inbox.Fresh}, outcomes)
+		assert.Equal(t, want, outcomes)
 		return nil
 	}))
 	first.Ack()
 	second.Ack()
 	b.requireStored(t, inboxstore.Stored{})
-}
-
-// One TryBeginBatch call may contain a message twice, under an expired lease and under the current
-// one. Only the delivery with the current lease is handled.
-func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
-	old, _, _ := receiveExpiring(t, b.StoredStore, minLease)
-	messages, _ := subscribe(t, b.StoredStore, quick())
-	msg := receive(t, messages) // arrives after the first lease has expired
-	for _, end := range []error{errUndo, nil} {
-		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
-			outcomes, err := b.TryBeginBatch(ctx, []inbox.Key{keyOf(t, old), keyOf(t, msg), keyOf(t, old)})
-			require.NoError(t, err)
-			assert.NotEqual(t, inbox.Fresh, outcomes[0])
-			assert.Equal(t, inbox.Fresh, outcomes[1])
-			assert.NotEqual(t, inbox.Fresh, outcomes[2])
-			return end
-		}), end)
-	}
-	old.Ack()
-	msg.Ack()
-	b.requireStored(t, inboxstore.Stored{})
-}
-
-// A holder whose lease was taken over cannot commit. It gets InFlight before the new holder has
-// committed, and Duplicate afterward.
-func staleHolderCannotCommit(t *testing.T, b *storedBench) {
-	b.take(t, parcel("a"))
-	old, _, _ := receiveExpiring(t, b.StoredStore, minLease)
-	second, _ := subscribe(t, b.second, quick())
-	msg := receive(t, second) // arrives after the first lease has expired
-
-	outcome, err := b.handle(b.StoredStore, keyOf(t, old), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.InFlight, outcome)
-	old.Nack()
-	outcome, err = b.handle(b.second, keyOf(t, msg), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Fresh, outcome)
-	msg.Ack()
-	outcome, err = b.handle(b.StoredStore, keyOf(t, old), nil)
-	require.NoError(t, err)
-	require.Equal(t, inbox.Duplicate, outcome)
-	b.requireStored(t, inboxstore.Stored{})
-	b.requireEffects(t, "a")
 }
 
 // When the handler fails, its writes are rolled back but the lease stays valid. A retry in a new

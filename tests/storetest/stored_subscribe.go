@@ -12,6 +12,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // done handles a message and acks it.
@@ -250,4 +251,38 @@ func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
 	assert.False(t, time.Now().Before(soon.DueAt))
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Accepted: 1})
+}
+
+func claimStopsAtAGapInAKey(t *testing.T, b *storedBench) {
+	queue := outboxstore.NewQueue(b.work, outboxstore.QueueConfig{Package: "storetest", Statements: "stored.sql", Scope: consumer})
+	b.requireClaimStopsAtAGap(t, queue, "inbox_stored", func(e outboxstore.Envelope) {
+		b.take(t, inboxstore.Envelope{Consumer: consumer, Envelope: e})
+	})
+}
+
+// A message appears ahead of a running retry with its ordering key, as after an Accept that commits
+// late. SQLite has no concurrent commits, so the test changes the due time instead.
+func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
+	for _, key := range []string{"blocked", "free"} {
+		e := parcel(key)
+		e.OrderingKey, e.OccurredAt, e.DueAt = key, time.Now().Add(-time.Hour), time.Now().Add(never)
+		b.take(t, e)
+	}
+	retry := failed("retry")
+	retry.OrderingKey = "blocked"
+	b.postpone(t, t.Context(), retry, time.Millisecond)
+	cfg := quick()
+	cfg.Workers = 3
+	messages, _ := subscribe(t, b.StoredStore, cfg)
+	running := receive(t, messages)
+	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET due_at = occurred_at WHERE state = 'accepted'`))
+	free := receive(t, messages)
+	require.Equal(t, "free", free.UUID)
+	b.done(t, free)
+	stored, err := b.Stored(t.Context(), consumer)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, stored.Accepted, "the blocked message must not be claimed")
+	b.done(t, running)
+	b.done(t, receive(t, messages))
+	b.requireStored(t, inboxstore.Stored{})
 }

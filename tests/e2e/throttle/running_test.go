@@ -91,14 +91,34 @@ func TestB18_FrozenClaimDoesNotBlockPostgres(t *testing.T) {
 	require.Equal(t, []string{"a0"}, s.awaitStarts(1))
 }
 
+// postpone stores a failed broker message in the retry queue.
+func (s *site) postpone(id, key string, backoff time.Duration) {
+	failed := inbox.Postponed{Key: inbox.Key{Consumer: consumer, MessageID: id}, UUID: id, Error: "down", OrderingKey: key}
+	_, _, err := s.inbox.Postpone(s.t.Context(), failed, func(int) time.Duration { return backoff })
+	require.NoError(s.t, err)
+}
+
+func TestB18_RetryBlocksItsKeyAndHoldsASlot(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		h := s.harness(oneAtATime, s.record)
+		s.postpone("old", "k", time.Hour)
+		s.accept(envelopes("", "k", "blocked", 1), envelopes("", "other", "free", 1))
+		require.NoError(t, h.Advance(0))
+		require.Equal(t, []string{"free0"}, s.started(), "a retry blocks its key during its backoff")
+
+		s.exec("UPDATE shop_stored SET state = 'leased', receipt = 'r', lease_owner = 'other', lease_until = due_at WHERE message_id = 'old'")
+		s.accept(envelopes("", "", "new", 1))
+		require.NoError(t, h.Advance(0))
+		require.Equal(t, []string{"free0"}, s.started(), "a running retry holds the only slot")
+	})
+}
+
 func TestB18_RetryQueueSharesTheSlots(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, dialect.SQLite)
 	s.accept(envelopes("a", "", "new", 100))
 	for _, e := range envelopes("", "", "old", 100) {
-		_, _, err := s.inbox.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: consumer, MessageID: e.Message.UUID}, UUID: e.Message.UUID, Error: "down"},
-			func(int) time.Duration { return time.Millisecond })
-		require.NoError(t, err)
+		s.postpone(e.Message.UUID, "", time.Millisecond)
 	}
 	s.replica(router.Config{}, router.Leased, oneAtATime, func(msg *message.Message) error {
 		time.Sleep(10 * time.Millisecond)
