@@ -323,6 +323,7 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 					if rows == 0 {
 						way{dialect: dialect.MySQL}.resetTables(t, db)
 					}
+					logLockWaits(t, db)
 					s := newService(t, db)
 					// No other ID sorts between the IDs of a case, so they share every gap.
 					id := func(last string) string { return fmt.Sprintf("m%02d-%s", n, last) }

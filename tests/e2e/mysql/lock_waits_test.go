@@ -1,0 +1,53 @@
+package mysql_test
+
+import (
+	"database/sql"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jmoiron/sqlx"
+)
+
+// lockWaits describes each statement in this database that waits for a row lock. Versioned comments
+// select the tables of MySQL or MariaDB.
+const lockWaits = `SELECT CONCAT_WS(' ', 'the statement', p.info, '\nwaits for the lock', l.lock_mode, 'at record', l.lock_data, 'of index',
+		/*!80000 l.index_name, 'on', l.object_name */ /*M! l.lock_index, 'on', l.lock_table */)
+	FROM information_schema.processlist AS p JOIN information_schema.innodb_trx AS t ON t.trx_mysql_thread_id = p.id
+	/*!80000 JOIN performance_schema.data_lock_waits AS w ON w.requesting_engine_transaction_id = t.trx_id
+		JOIN performance_schema.data_locks AS l ON l.engine_lock_id = w.blocking_engine_lock_id */
+	/*M! JOIN information_schema.innodb_lock_waits AS w ON w.requesting_trx_id = t.trx_id
+		JOIN information_schema.innodb_locks AS l ON l.lock_id = w.blocking_lock_id */
+	WHERE p.db = DATABASE()`
+
+// logLockWaits logs the test's lock waits if it fails. It polls, because the server retains no record
+// of a wait that has timed out.
+func logLockWaits(t *testing.T, db *sql.DB) {
+	seen, done := map[string]bool{}, make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			select {
+			case <-t.Context().Done():
+				return
+			case <-time.After(300 * time.Millisecond): // the server refreshes innodb_trx only after 100 ms without a read
+			}
+			var waits []string
+			if err := sqlx.NewDb(db, "mysql").Select(&waits, lockWaits); err != nil {
+				waits = append(waits, "read lock waits: "+err.Error())
+			}
+			for _, wait := range waits {
+				seen[wait] = true
+			}
+		}
+	}()
+	t.Cleanup(func() {
+		<-done
+		if t.Failed() {
+			for _, wait := range slices.Sorted(maps.Keys(seen)) {
+				t.Log(wait)
+			}
+		}
+	})
+}
