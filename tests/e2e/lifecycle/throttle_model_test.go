@@ -23,6 +23,7 @@ type job struct {
 	permanent       bool          // each failure makes the message dead
 	scheduled       bool          // not due within the sequence
 	intake          bool          // arrives from a broker, with an idempotency key
+	retry           bool          // failed once as a broker message, so it is in the retry queue; has no ordering key
 
 	state          inbox.State // accepted, dead, handled or canceled
 	runs, attempts int         // a replay resets attempts

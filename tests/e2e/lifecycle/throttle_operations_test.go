@@ -76,10 +76,11 @@ func (j *job) delivery(id string) *message.Message {
 	return msg
 }
 
-// accept stores the messages in order, directly or through the intake.
+// accept stores the messages in order, directly, through the intake or as retries.
 func (s *throttleSystem) accept(step throttleStep) error {
 	var envelopes []inboxstore.Envelope
 	var deliveries []*message.Message
+	var retries []inbox.Key
 	s.locked(func() {
 		for _, j := range step.jobs {
 			j.id, j.state = strconv.Itoa(len(s.jobs)), inbox.StateAccepted
@@ -89,14 +90,22 @@ func (s *throttleSystem) accept(step throttleStep) error {
 			if j.intake = step.intake; j.intake {
 				j.key = strings.Replace(j.key, "2", binaryText, 1) // Accept takes only text
 				deliveries = append(deliveries, j.delivery(j.id))
+			} else if j.retry {
+				j.attempts = 1
+				retries = append(retries, inbox.Key{Consumer: throttledConsumer, MessageID: j.id, Tenant: j.tenant})
 			} else {
 				envelopes = append(envelopes, j.envelope())
 			}
-			s.logf("    %s: tenant %q, key %q, scheduled: %t, intake: %t", j.id, j.tenant, j.key, j.scheduled, j.intake)
+			s.logf("    %s: tenant %q, key %q, scheduled: %t, intake: %t, attempts: %d", j.id, j.tenant, j.key, j.scheduled, j.intake, j.attempts)
 			s.jobs = append(s.jobs, &j)
 		}
 	})
 	_, err := s.replica(step).inbox.AcceptOwn(s.ctx, envelopes...)
+	for _, key := range retries {
+		failed := inbox.Postponed{Key: key, UUID: key.MessageID, Payload: []byte("{}"), Error: errInjected.Error()}
+		_, _, postponeErr := s.replica(step).inbox.Postpone(s.ctx, failed, func(int) time.Duration { return time.Millisecond })
+		err = errors.Join(err, postponeErr)
+	}
 	for _, msg := range deliveries {
 		err = errors.Join(err, s.replica(step).broker.deliver(msg, false))
 	}

@@ -60,11 +60,12 @@ func TestThrottleMatchesModelAtEachLimit(t *testing.T) {
 	t.Parallel()
 	db := newThrottleDatabase(t, "sqlite")
 	step := throttleStep{name: "accept", jobs: []job{{work: 100 * time.Millisecond}}, starts: 1}
+	retry := throttleStep{name: "accept", jobs: []job{{work: 100 * time.Millisecond, retry: true}}, starts: 1}
 	for _, rule := range []throttle.Rule{{Running: 1}, {Starts: 5, Burst: 1}} {
 		for _, cfg := range []throttleConfig{{Total: rule}, {Tenants: map[string]throttle.Rule{"": rule}}} {
 			cfg.Mode, cfg.Replicas = router.Leased, 2
 			require.NoError(t, db.Clear())
-			require.NoError(t, runThrottled(t.Context(), db, cfg, step, step))
+			require.NoError(t, runThrottled(t.Context(), db, cfg, retry, step, step))
 		}
 	}
 }
@@ -115,10 +116,12 @@ func drawRule(t *rapid.T, scale int) throttle.Rule {
 
 func drawJobs(t *rapid.T, n int) (jobs []job) {
 	for range n {
-		jobs = append(jobs, job{
+		j := job{
 			tenant: pick(t, "", "a", "a", "b"), key: pick(t, "", "", "k1", "k2"), work: pick[time.Duration](t, 0, 3, 10, 25) * time.Millisecond,
 			failures: pick(t, 0, 0, 0, 0, 0, 1, 1, 3), permanent: oneIn(t, 3), scheduled: oneIn(t, 10),
-		})
+		}
+		j.retry = j.key == "" && !j.scheduled && oneIn(t, 3)
+		jobs = append(jobs, j)
 	}
 	return jobs
 }
