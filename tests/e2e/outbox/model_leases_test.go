@@ -13,13 +13,24 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// distinct removes the items whose sequence number is repeated. It replaces rapid.SliceOfDistinct, whose draws
+// change in rapid's replay of a failure if it has rejected many duplicates. The replay then omits the failure.
+func distinct[T any](items []T, seq func(T) int64) (unique []T) {
+	for _, item := range items {
+		if !slices.ContainsFunc(unique, func(other T) bool { return seq(other) == seq(item) }) {
+			unique = append(unique, item)
+		}
+	}
+	return unique
+}
+
 // some draws a mix of current and stale leases. It also returns the rows of the current leases.
 func (m *model) some(t *rapid.T) (leases []outboxstore.Lease, current []*modelRow) {
 	if len(m.leases) == 0 {
 		t.Skip("nothing was claimed")
 	}
 	recent := m.leases[max(0, len(m.leases)-15):]
-	leases = rapid.SliceOfNDistinct(rapid.SampledFrom(recent), 1, min(5, len(recent)), func(l outboxstore.Lease) int64 { return l.Seq }).Draw(t, "leases")
+	leases = distinct(rapid.SliceOfN(rapid.SampledFrom(recent), 1, 8).Draw(t, "leases"), func(l outboxstore.Lease) int64 { return l.Seq })
 	for _, l := range leases {
 		for _, row := range m.rows {
 			if row.seq == l.Seq && row.state == outboxstore.Leased && row.receipt == l.Receipt {
@@ -32,7 +43,7 @@ func (m *model) some(t *rapid.T) (leases []outboxstore.Lease, current []*modelRo
 
 // requireChanged checks that an update changed the current leases and reported the others as lost.
 func requireChanged(t *rapid.T, leases []outboxstore.Lease, current []*modelRow, n int, err error) {
-	require.Equal(t, len(current), n)
+	require.Equal(t, len(current), n, "the update must change exactly the rows whose lease token is current")
 	if n == len(leases) {
 		require.NoError(t, err)
 		return
@@ -124,7 +135,7 @@ func (m *model) pick(t *rapid.T) (seqs []int64, dead []*modelRow) {
 	if len(m.rows) == 0 {
 		t.Skip("there is nothing")
 	}
-	rows := rapid.SliceOfDistinct(rapid.SampledFrom(m.ordered()), func(r *modelRow) int64 { return r.seq }).Draw(t, "rows")
+	rows := distinct(rapid.SliceOf(rapid.SampledFrom(m.ordered())).Draw(t, "rows"), func(r *modelRow) int64 { return r.seq })
 	for _, row := range rows {
 		seqs = append(seqs, row.seq)
 		if row.state == outboxstore.Dead {
@@ -216,11 +227,12 @@ func (m *model) discard(t *rapid.T) {
 func (m *model) purge(t *rapid.T) {
 	state := rapid.SampledFrom([]outboxstore.State{outboxstore.Forwarded, outboxstore.Dead}).Draw(t, "state")
 	policy := outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour, Chunk: 100}
-	m.sql(t, "UPDATE %s SET finished_at = %p WHERE state = $1 AND seq % 2 = 0", string(state))
+	// Select by ID, because sequence numbers differ in the replay of a failure.
+	m.sql(t, "UPDATE %s SET finished_at = %p WHERE state = $1 AND substr(message_id, 3) < '5'", string(state))
 	n, err := m.store.Purge(context.Background(), policy)
 	require.NoError(t, err)
 	for id, row := range m.rows {
-		if row.state == state && row.seq%2 == 0 {
+		if row.state == state && id[2:] < "5" {
 			delete(m.rows, id)
 			n--
 		}
