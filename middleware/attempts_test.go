@@ -45,7 +45,8 @@ func (b *bench) failing(t *testing.T) (rows []string) {
 	return rows
 }
 
-// B6: Attempts counts deliveries, not immediate retries. After the last attempt, the message is stored as dead and acked.
+// B6: Attempts counts deliveries, not immediate retries. After the last attempt, the message is acked and stored as dead,
+// with the content that a replay needs.
 func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 	b := newBench(t)
 	tries := 0
@@ -61,7 +62,13 @@ func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 		require.Equal(t, []string{fmt.Sprint("m ", n)}, b.failing(t))
 		require.Empty(t, b.dead(t))
 	}
-	require.NoError(t, call(t, h, "m"))
+	last := message.NewMessageWithContext(t.Context(), "m", []byte("{}"))
+	last.Metadata.Set("region", "eu")
+	_, err := h(last)
+	require.NoError(t, err)
+	row, err := b.store.ReadDead(t.Context(), 1)
+	require.NoError(t, err)
+	require.True(t, last.Equals(row.Envelope.Message), "stored as %+v", row.Envelope.Message)
 	require.Equal(t, 9, tries)
 	require.Empty(t, b.failing(t))
 	require.Equal(t, []string{"m 3 planned failure"}, b.dead(t))
@@ -147,20 +154,30 @@ func TestB6_CountBeforeStart(t *testing.T) {
 	b.requireEffects(t, "good")
 }
 
-// B6: a stale attempt count does not make a processed message dead.
+// B6: a stale attempt count does not make a message dead if it is processed, or if another delivery is handling it.
 func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
-	b := newBench(t)
-	h := b.counted(middleware.AttemptsConfig{Max: 1, CountBeforeStart: true}, effect)
-	require.NoError(t, call(t, h, "m"))
-	for range 3 {
-		_, err := b.store.Fail(t.Context(), inbox.Failure{Consumer: "consumer", MessageID: "m", Error: "begun"})
-		require.NoError(t, err)
-	}
-	require.NoError(t, call(t, h, "m"))
-	require.Empty(t, b.dead(t))
-	require.Zero(t, b.log.Count("error", "ended the process too often"))
-	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
-	b.requireEffects(t, "m")
+	synctest.Test(t, func(t *testing.T) { // skips the wait for the other delivery
+		b := newBench(t)
+		h := b.counted(middleware.AttemptsConfig{Max: 1, CountBeforeStart: true}, effect)
+		redeliver := func(id string) error {
+			for range 3 {
+				_, err := b.store.Fail(t.Context(), inbox.Failure{Consumer: "consumer", MessageID: id, Error: "begun"})
+				require.NoError(t, err)
+			}
+			return call(t, h, id)
+		}
+		require.NoError(t, call(t, h, "m"))
+		require.NoError(t, redeliver("m"))
+		require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
+		b.requireEffects(t, "m")
+
+		require.NoError(t, call(t, b.leased(time.Hour, nil, nothing(func(*message.Message) error {
+			require.ErrorIs(t, redeliver("running"), inbox.ErrInFlight)
+			require.Empty(t, b.dead(t))
+			return nil
+		})), "running"))
+		require.Zero(t, b.log.Count("error", "ended the process too often"))
+	})
 }
 
 // B6: if the attempt cannot be recorded, the message is not acked, so it is not lost.

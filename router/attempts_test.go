@@ -17,14 +17,14 @@ import (
 
 var errHopeless = errors.New("hopeless")
 
-// B6, B7: a failing message is dead after five deliveries. After a restart, its replay is delivered from the inbox
-// and handled once.
+// B6, B7: a failing message is dead after five deliveries, counted across routers that share a store. After a restart,
+// its replay is delivered from the inbox and handled once.
 func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	first := newBench(t, func(c *router.Config) { c.Retry.MaxAttempts = 5 })
 	var fixed atomic.Bool
 	var tries atomic.Int64
-	launch := func(b *bench) (stop func()) {
-		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error {
+	launch := func(b *bench, sub message.Subscriber) (stop func()) {
+		b.AddConsumerHandler("h", "in", sub, func(*message.Message) error {
 			tries.Add(1)
 			if fixed.Load() {
 				return nil
@@ -37,10 +37,10 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 			require.NoError(t, stopped())
 		}
 	}
-	next := func() *bench {
+	next := func(maxAttempts int) *bench {
 		return newBench(t, func(c *router.Config) {
 			c.UnitOfWork, c.Inbox, c.Outbox = first.cfg.UnitOfWork, first.inbox, first.outbox
-			c.Accepted.Poll = 10 * time.Millisecond
+			c.Accepted.Poll, c.Retry.MaxAttempts = 10*time.Millisecond, maxAttempts
 		})
 	}
 	dead := func() []inboxstore.DeadRow {
@@ -48,8 +48,15 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 		require.NoError(t, err)
 		return rows
 	}
+	in, msg := make(chan *message.Message), message.NewMessage("m", []byte("{}"))
+	stop := launch(next(5), fake.Subscriber(in))
+	in <- msg
+	receive(t, msg.Nacked())
+	stop()
+	require.EqualValues(t, 1, tries.Load())
+
 	// GoChannel redelivers a nacked message automatically.
-	stop := launch(first)
+	stop = launch(first, first.subscriber())
 	first.publish(t, "in", "m")
 	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond)
 	stop()
@@ -57,8 +64,8 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	require.Equal(t, 5, dead()[0].Attempts)
 	require.Equal(t, "in", dead()[0].Envelope.Topic)
 
-	second := next()
-	stop = launch(second)
+	second := next(0)
+	stop = launch(second, second.subscriber())
 	fixed.Store(true)
 	changed, err := first.inbox.ReplayDead(t.Context(), dead()[0].Seq)
 	require.NoError(t, err)

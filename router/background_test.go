@@ -3,6 +3,7 @@ package router_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -30,16 +31,22 @@ func (c *countingInbox) Purge(context.Context, inboxstore.Retention, int) (int64
 	return n, nil
 }
 
-// A18: the periodic purge continues while its chunks are full. It does not run when the inbox is off.
-func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
+// A18: the purge runs only after a period, and continues while its chunks are full. It does not run when the inbox is off.
+func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) { synctest.Test(t, purgeRunsInChunks) }
+
+func purgeRunsInChunks(t *testing.T) {
 	var inbox *countingInbox
 	b := newBench(t, func(c *router.Config) {
 		inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory), found: []int64{10, 10, 3}, purged: make(chan int64)}
-		c.Inbox, c.Retention = inbox, router.Retention{Every: 20 * time.Millisecond, Chunk: 10}
+		c.Inbox, c.Retention = inbox, router.Retention{Every: time.Minute, Chunk: 10}
 	})
 	stopped := b.start(t, t.Context())
-	for _, want := range []int64{10, 10, 3, 0} { // the 0 comes from the next periodic run
-		require.Equal(t, want, receive(t, inbox.purged))
+	for _, run := range [][]int64{{10, 10, 3}, {0}} {
+		for i, want := range run {
+			start := time.Now()
+			require.Equal(t, want, <-inbox.purged)
+			require.Equal(t, i == 0, time.Since(start) >= 30*time.Second, "chunk %d of %v came after %v", i, run, time.Since(start))
+		}
 	}
 	purged := inbox.purged
 	go func() { // a purge may be under way
@@ -56,6 +63,7 @@ func TestA18_PurgeRunsInChunksWhereTheInboxIsOn(t *testing.T) {
 		c.Inbox, c.EnableInbox, c.Retention = inbox, router.Off, router.Retention{Every: time.Millisecond}
 	})
 	stopped = off.start(t, t.Context())
+	time.Sleep(time.Second)
 	require.NoError(t, off.Close())
 	require.NoError(t, stopped())
 }

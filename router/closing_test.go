@@ -89,14 +89,16 @@ func TestA20_A16_JoinedSubscriberThatIsShared(t *testing.T) {
 	})
 }
 
-// A20, A5: the handler's context is canceled when CloseTimeout expires, and its work is rolled back.
+// A20, A5: the handler's context is canceled when CloseTimeout expires and no earlier. Its work is rolled back.
 func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
-		begun := make(chan bool, 1)
+		begun, ran := make(chan bool, 1), make(chan time.Duration, 1)
 		b.AddConsumerHandler("stuck", "in", b.subscriber(), func(msg *message.Message) error {
 			begun <- true
+			start := time.Now()
 			<-msg.Context().Done()
+			ran <- time.Since(start)
 			return nil // the unit of work must detect the cancellation without an error
 		})
 		stopped := b.start(t, t.Context())
@@ -104,6 +106,7 @@ func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 		receive(t, begun)
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
+		require.Equal(t, b.cfg.CloseTimeout, receive(t, ran))
 		require.False(t, b.handled(t, "stuck", "1"))
 	})
 }

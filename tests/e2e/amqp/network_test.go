@@ -68,7 +68,8 @@ func TestC6_NoConfirmationInTime(t *testing.T) {
 	proxy.Cut() // Close must not wait for an answer
 }
 
-// C6: a memory alarm blocks publishers, which counts as an outage. Publishing resumes when the alarm clears.
+// C6: a memory alarm blocks publishers, which counts as an outage. Consumers continue, and publishing resumes
+// when the alarm clears.
 func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 	server := servicetest.SharedRabbitMQ(t)
 	cfg := wmamqp.NewDurableQueueConfig(server.URL)
@@ -87,6 +88,9 @@ func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 		return errors.Is(err, rabbitmq.ErrBlocked)
 	}, wait, time.Millisecond)
 	require.ErrorIs(t, p.Ping(t.Context()), rabbitmq.ErrBlocked)
+	in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), queue)
+	require.NoError(t, err)
+	receive(t, in).Ack()
 
 	end()
 	require.Eventually(t, func() bool { return p.Ping(t.Context()) == nil }, wait, 10*time.Millisecond)

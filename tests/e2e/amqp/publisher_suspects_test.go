@@ -32,8 +32,9 @@ func hold(t *testing.T, proxy *proxytest.Proxy) {
 // tapped is a publisher that records the bytes that it sends.
 type tapped struct {
 	*rabbitmq.Publisher
-	mu   sync.Mutex
-	sent bytes.Buffer
+	mu    sync.Mutex
+	sent  bytes.Buffer
+	reads sync.Mutex // lock it to delay the broker's responses
 }
 
 func newTapped(t *testing.T, cfg rabbitmq.PublisherConfig) *tapped {
@@ -51,6 +52,13 @@ type tap struct {
 	of *tapped
 }
 
+func (c tap) Read(data []byte) (int, error) {
+	n, err := c.Conn.Read(data)
+	c.of.reads.Lock()
+	defer c.of.reads.Unlock()
+	return n, err
+}
+
 func (c tap) Write(data []byte) (int, error) {
 	n, err := c.Conn.Write(data)
 	c.of.mu.Lock()
@@ -59,11 +67,12 @@ func (c tap) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// underWay starts publishing a message and returns once it is sent. The caller must have called hold.
-func (p *tapped) underWay(t *testing.T, ctx context.Context, to, id string) (result chan error) {
+// underWay starts publishing messages and returns once the first is sent. The broker's responses must be delayed.
+func (p *tapped) underWay(t *testing.T, ctx context.Context, to, id string, more ...*message.Message) (result chan error) {
 	result = make(chan error, 1)
 	mark := []byte(watermill.NewULID())
-	go func() { result <- p.Publish(to, message.NewMessageWithContext(ctx, id, mark)) }()
+	all := append([]*message.Message{message.NewMessageWithContext(ctx, id, mark)}, more...)
+	go func() { result <- p.Publish(to, all...) }()
 	require.Eventually(t, func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()

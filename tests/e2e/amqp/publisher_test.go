@@ -1,6 +1,7 @@
 package amqp_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -84,10 +85,15 @@ func TestC5_PartialSuccess(t *testing.T) {
 	require.Equal(t, 3, ready(t, channel, name))
 }
 
-// D5: Close can be called repeatedly and concurrently with Publish. After Close returns, Publish fails.
+// D5: Close waits for the messages in flight. It can be called repeatedly and concurrently with Publish. After Close
+// returns, Publish fails.
 func TestD5_PublisherCloses(t *testing.T) {
-	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queueConfig(t)}, nil)
-	require.NoError(t, err)
+	p := newTapped(t, rabbitmq.PublisherConfig{Config: queueConfig(t), ConfirmTimeout: wait, MaxInFlight: 1})
+	requireRejected(t, p.Publish("nowhere", message.NewMessage("first", nil)), rabbitmq.ErrUnroutable)
+	p.reads.Lock()
+	resume := sync.OnceFunc(p.reads.Unlock)
+	defer resume()
+	inFlight := p.underWay(t, t.Context(), "nowhere", "sent", message.NewMessage("waits for a slot", nil))
 	var all sync.WaitGroup
 	for range 10 {
 		all.Go(func() {
@@ -101,6 +107,13 @@ func TestD5_PublisherCloses(t *testing.T) {
 	for range 3 {
 		all.Go(func() { require.NoError(t, p.Close()) })
 	}
+	require.Eventually(t, func() bool { // until Close has begun
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		return errors.Is(p.Publish("nowhere", message.NewMessageWithContext(ctx, "m", nil)), rabbitmq.ErrClosed)
+	}, wait, time.Millisecond)
+	resume()
+	requireRejected(t, receive(t, inFlight), rabbitmq.ErrUnroutable) // the broker's response, not a closed connection
 	all.Wait()
 	requireUnavailable(t, p.Publish("nowhere", message.NewMessage("m", nil)), rabbitmq.ErrClosed)
 	require.Equal(t, "rabbitmq.Publisher", p.String())

@@ -106,13 +106,17 @@ func TestA14_CLICheckRecommendsGrantsThatSuffice(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// D3: the check command passes through a pooler in transaction mode.
+// D3: checks, migrations, lists and changes work through a pooler in transaction mode.
 func TestD8_CLICheckThroughPgBouncer(t *testing.T) {
 	t.Parallel()
 	direct, through := servicetest.PgBouncerDSN(t)
 	fixture.OpenPostgres(t, direct)
-	code, stdout, stderr := buildCLI(t).on(through).run(t, "check")
-	require.Zero(t, code, "%s%s", stdout, stderr)
+	for _, args := range [][]string{
+		{"check"}, {"migrate", "down", "--to", "1", "--yes"}, {"migrate", "up"}, {"stats"}, {"inbox", "list"}, {"outbox", "purge", "--dead", "7d", "--yes"},
+	} {
+		code, stdout, stderr := buildCLI(t).on(through).run(t, args...)
+		require.Zero(t, code, "%v: %s%s", args, stdout, stderr)
+	}
 }
 
 // wrongPassword starts a Postgres server that requires passwords and returns a DSN with a wrong password.

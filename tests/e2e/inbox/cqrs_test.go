@@ -27,6 +27,18 @@ type (
 	OrderCharged struct{ ID string }
 )
 
+func eventProcessor(t *testing.T, r *router.Router, broker message.Subscriber) *cqrs.EventProcessor {
+	processor, err := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
+		GenerateSubscribeTopic: func(p cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return p.EventName, nil },
+		SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
+			return router.Configure(struct{ message.Subscriber }{broker}, router.SubscriberConfig{}), nil
+		},
+		Marshaler: cqrs.JSONMarshaler{},
+	})
+	require.NoError(t, err)
+	return processor
+}
+
 // A12: Watermill's EventBus and EventProcessor work unchanged on the embedded router. They get the unit of work, inbox,
 // outbox, graceful shutdown and startup checks.
 func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
@@ -45,14 +57,7 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			require.NoError(t, err)
 
 			bus := eventBus(t, outbox.Publisher())
-			processor, err := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
-				GenerateSubscribeTopic: func(p cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return p.EventName, nil },
-				SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
-					return router.Configure(struct{ message.Subscriber }{broker}, router.SubscriberConfig{}), nil
-				},
-				Marshaler: cqrs.JSONMarshaler{},
-			})
-			require.NoError(t, err)
+			processor := eventProcessor(t, r, broker)
 
 			var failures atomic.Int32
 			begun, finish := make(chan bool), make(chan bool)
@@ -116,7 +121,8 @@ func eventBus(t *testing.T, publisher message.Publisher) *cqrs.EventBus {
 	return bus
 }
 
-// A14: startup fails if the tables are missing or too old, but accepts a newer schema.
+// A14: startup fails if the tables are missing or too old, also if the only handler belongs to a cqrs processor.
+// It accepts a newer schema.
 func TestA14_MissingTablesFailTheStart(t *testing.T) {
 	for _, d := range fixture.Databases {
 		t.Run(d.Name, func(t *testing.T) {
@@ -124,11 +130,14 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 			_, err := db.Exec(`UPDATE inbox_schema SET version = 0`)
 			require.NoError(t, err)
 			work := uow.New(uow.SQLX(db), d.Dialect)
-			start := func() error {
+			start := func(handlers ...cqrs.EventHandler) error {
 				r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
 				require.NoError(t, err)
+				require.NoError(t, eventProcessor(t, r, gochannel.NewGoChannel(gochannel.Config{}, nil)).AddHandlers(handlers...))
 				return r.Run(t.Context())
 			}
+			billing := cqrs.NewEventHandler("billing", func(context.Context, *OrderPlaced) error { return nil })
+			require.ErrorContains(t, start(billing), "the tables are at version 0")
 			require.ErrorContains(t, start(), "the tables are at version 0, but this release requires version 1; run the migrations")
 			_, err = db.Exec(`UPDATE inbox_schema SET version = 99`)
 			require.NoError(t, err)
@@ -146,6 +155,7 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 			_, err = db.Exec(`DROP TABLE inbox_schema`)
 			require.NoError(t, err)
 			require.ErrorContains(t, start(), "the tables do not exist")
+			require.ErrorContains(t, start(billing), "the tables do not exist")
 		})
 	}
 }

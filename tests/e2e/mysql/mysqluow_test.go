@@ -3,6 +3,7 @@ package mysql_test
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"slices"
 	"testing"
 	"time"
@@ -190,7 +191,8 @@ func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 	}
 }
 
-// A statement that was prepared before the deadlock fails too. The driver wrapper still reports column types.
+// A statement that was prepared before the deadlock fails too. The driver wrapper still answers pings and
+// reports column types.
 func TestPreparedStatementsAndColumns(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	db, other := openOne(t, dsn), openOne(t, dsn)
@@ -214,6 +216,10 @@ func TestPreparedStatementsAndColumns(t *testing.T) {
 	}), mysqluow.ErrRolledBack)
 	require.Equal(t, 4, count(t, other, `SELECT COUNT(*) FROM locked`))
 
+	conn, err := db.Conn(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, conn.Raw(func(c any) error { return c.(driver.Pinger).Ping(t.Context()) }))
+	require.NoError(t, conn.Close())
 	rows, err := db.Query(`SELECT id FROM locked WHERE id > ?`, 1)
 	require.NoError(t, err)
 	defer rows.Close()

@@ -196,9 +196,8 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 			fixture.RequireForwarded(t, store)
 			sights := broker.IDs()
 			require.ElementsMatch(t, poison, sights[len(sights)-2:])
-			// The other keys were published in order, without duplicates.
-			rest := slices.DeleteFunc(withKey(sights), func(id string) bool { return strings.HasPrefix(id, keys[7]) })
-			require.Empty(t, requireOrder(t, rest, slices.Delete(slices.Clone(keys), 7, 8), perKey))
+			// Every key was published in order, without duplicates. The rejected key continued without its first message.
+			require.Empty(t, requireOrder(t, slices.Concat(poison[:1], withKey(sights[:len(sights)-2])), keys, perKey))
 		})
 	}
 }

@@ -16,10 +16,10 @@ import (
 )
 
 // C5, D6: other programs may write unusual values to outbox rows. Such a row must not block other
-// messages, or break List and Stats.
+// messages before it, after it or in its ordering key, or break List and Stats.
 func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 	t.Parallel()
-	const never = "never" // stands for due_at values that never become due
+	const never = "never" // stands for due_at values that never become due; such a row has a separate key
 	values := map[string]map[string][]string{
 		"postgres": {
 			"occurred_at":  {`'-infinity'`, `'infinity'`, `'294276-12-31'`, `'4713-01-01 BC'`, `'0001-01-01'`},
@@ -63,8 +63,12 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 							key = keys[n%2]
 						}
 						foreign := fmt.Sprint("foreign-", n)
+						before := fixture.Entry("key", -n)
+						_, err := store.AppendOwn(t.Context(), before)
+						require.NoError(t, err)
 						insertForeign(t, db, d.Dialect, foreign, column, value, key)
-						for _, ours := range []outboxstore.Envelope{fixture.Entry("", n), fixture.Entry("key "+foreign, 1_000_000+n)} {
+						require.Eventually(t, published(before.Message.UUID), fixture.Timeout, time.Millisecond, "%s = %s blocks an earlier message", column, value)
+						for _, ours := range []outboxstore.Envelope{fixture.Entry("", n), fixture.Entry("key", n), fixture.Entry("key "+foreign, 1_000_000+n)} {
 							_, err := store.AppendOwn(t.Context(), ours)
 							require.NoError(t, err)
 							require.Eventually(t, published(ours.Message.UUID), fixture.Timeout, time.Millisecond, "%s = %s holds up others", column, value)

@@ -72,7 +72,7 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 	require.Equal(t, make([]int, 50), forwarded(), "nobody else was refused")
 }
 
-// C6: a message above the broker's size limit becomes dead, and its error gives the size.
+// C6: a message above the broker's size limit becomes dead, and its error gives the size and the limit.
 func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	t.Parallel()
 	server := servicetest.PrivateRabbitMQ(t)
@@ -89,6 +89,7 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	require.Eventually(t, func() bool { return large().State == "dead" && small().State == "forwarded" }, 4*fixture.Timeout, 10*time.Millisecond)
 	stop()
 	require.Contains(t, large().LastError, "1001")
+	require.Contains(t, large().LastError, "1000")
 	require.Zero(t, small().Rejections)
 	require.Positive(t, depth(t, channel, queue), "twice, perhaps: it was in flight when the channel was closed because of the other one")
 }
