@@ -120,11 +120,10 @@ var known = map[string]contents{
 	"lifecycle.sql": {
 		mayLack:  true,
 		required: "find_record lock_record update_record requeue_record replace_message failing_for count_retrying count_by_topic",
-		// retry_exists checks that a message claimed from the retry queue is still stored, because
-		// a purge may have deleted it since the claim. It is optional because custom dialects
-		// written for earlier releases lack it.
+		// retry_leased checks the lease of a message claimed from the retry queue. Custom dialects
+		// written for earlier releases lack it, or have retry_exists, which takes no lease token.
 		// Without find_unprocessed, an intake can replace the dead message of another intake.
-		optional: []string{"retry_exists", "find_copies", "list_copies", "find_unprocessed"},
+		optional: []string{"retry_leased", "retry_exists", "find_copies", "list_copies", "find_unprocessed"},
 	},
 	// Without bulk.sql, a replay or give-up runs the statements of lifecycle.sql for each message.
 	"bulk.sql": {

@@ -53,7 +53,7 @@ package dialect
 //		inbox_erase.sql: insert_stripped, scan_attempts, scan_failures, scan_messages, scan_processed
 //		inbox_forget.sql: delete_inbox, page, writers (postgres)
 //		leased.sql: before_lease (postgres), complete_lease, expire, lease, lease_left (sqlite3), release_lease, renew_lease
-//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), requeue_record (mysql), retry_exists (postgres)
+//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), requeue_record (mysql), retry_leased (postgres)
 //		purge.sql: delete_inbox, delete_inbox_indexed, has_age_index (postgres), lock_stored (postgres, mysql), oldest_inbox, oldest_inbox_indexed
 //		retry.sql: behind (mysql), list_postponed, list_postponed_indexed, postpone (mysql)
 //		search.sql: inbox_newest
@@ -84,7 +84,7 @@ package dialect
 //		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
 //		inbox_erase.sql: erase, insert_stripped (mysql), payload, scan_messages
 //		inbox_forget.sql: delete_stored, lock_stored (postgres, mysql), page
-//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, find_unprocessed, list_copies, lock_record, replace_message, requeue_record, retry_exists, update_record
+//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, find_unprocessed, list_copies, lock_record, replace_message, requeue_record, retry_leased, update_record
 //		overruns.sql: message_id, read (postgres), write (postgres)
 //		planner.sql: has_indexes (postgres, mysql)
 //		poll.sql: poll, poll_indexed (postgres, sqlite3)

@@ -35,7 +35,7 @@ type dedupStatements struct {
 	begin, find                                           variants
 	findBatch                                             string
 	findColumns, findBatchColumns                         int // older statements lack the last column, the original's ID
-	retryExists, leaseLeft                                string
+	retryLeased, leaseLeft                                string
 	fenceLedger, nameConsumer                             string
 	keylessBatch, fenceOne, fenceRestores, guard, renames bool
 }
@@ -56,7 +56,7 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 		begin: variants{"begin", db.Choose("begin_keyless", "begin")},
 		find:  variants{"find_first", db.Choose("find_first_keyless", "find_first")}, findColumns: 2,
 		findBatch: "find_batch_first", findBatchColumns: 3,
-		retryExists: db.Choose("retry_exists"), leaseLeft: db.Choose("lease_left"),
+		retryLeased: db.Choose("retry_leased", "retry_exists"), leaseLeft: db.Choose("lease_left"),
 		fenceLedger: db.Choose("fence_ledger"), nameConsumer: db.Choose("name_consumer"),
 		keylessBatch:  db.Has("begin_batch_keyless"),
 		fenceOne:      db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
@@ -272,11 +272,11 @@ func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id stri
 	return state, id, err
 }
 
-// A delayed retry is stale if its row was deleted from the retry queue after a subscriber leased
-// it. For example, a redelivery from the broker processes the message, and Purge then deletes both
-// the inbox row and the retry's row. Without the inbox row, the retry would look like a new message
-// and be processed twice. TryBegin therefore returns inbox.InFlight for a stale retry, and the
-// handler does not run.
+// A delayed retry is stale if its delivery has lost the lease on its row. For example, another
+// replica takes over and runs the dead hook. Or a redelivery from the broker processes the message,
+// and Purge then deletes both the inbox row and the retry's row.
+// Without an inbox row, the retry would look like a new message. TryBegin therefore returns
+// inbox.InFlight for a stale retry, and the handler does not run.
 
 // retryClaim returns the subscriber's lease on the message if a store with the given origin is
 // delivering it from the retry queue, and nil otherwise.
@@ -303,17 +303,19 @@ func (c *claim) isAcked() bool {
 	}
 }
 
-// discardStale reports whether key belongs to a delayed retry whose row was deleted from the retry
-// queue during the delivery. Such a message may already be processed, so discardStale also deletes
+// discardStale reports whether key belongs to a stale retry. If so, it also deletes
 // the inbox row that the caller has just inserted. Call it after that insert: an earlier check
 // could miss a Purge that runs just before the insert.
 func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (stale bool, err error) {
 	held := retryClaim(ctx, s.db.Work(), key, opts)
-	if held == nil || s.sql.retryExists == sqlrun.Skip {
+	if held == nil || s.sql.retryLeased == sqlrun.Skip {
 		return false, nil
 	}
-	var one int
-	found, err := s.db.Row(ctx, s.sql.retryExists, []any{key.Consumer, key.MessageID, held.lease.Seq}, &one)
+	args := []any{key.Consumer, key.MessageID, held.lease.Seq, held.lease.Receipt}
+	if s.sql.retryLeased == "retry_exists" {
+		args = args[:3]
+	}
+	found, err := s.db.Row(ctx, s.sql.retryLeased, args, new(int))
 	if err != nil || found || held.isAcked() {
 		return false, err
 	}

@@ -198,7 +198,7 @@ func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts del
 	held, id := retryClaim(ctx, d.origin(), row.key, opts), row.ids[0]
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if held == nil || d.records.retryingOrDead(id) != nil || held.isAcked() {
+	if retry := d.records.retrying[id]; held == nil || retry != nil && retry.receipt == held.lease.Receipt || held.isAcked() {
 		return false
 	}
 	d.remove(row)

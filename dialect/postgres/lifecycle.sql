@@ -8,12 +8,12 @@
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $2::text;
 
--- Returns a row if a message that was claimed from a retry queue is still in inbox_stored. If it is
--- gone, the library skips the retry: another delivery may have processed the message, and a purge
--- may then have deleted both the retry and the deduplication record. The check runs after the begin
--- statement has inserted a new inbox row.
+-- Returns a row if a message that was claimed from a retry queue still has that lease. Otherwise the
+-- library skips the retry. Another delivery may have taken over and made the message dead. It may also
+-- have processed the message, and a purge may then have deleted both the retry and the deduplication
+-- record. The check runs after the begin statement has inserted a new inbox row.
 --
--- Arguments: $1 consumer, $2 message ID, $3 sequence number.
+-- Arguments: $1 consumer, $2 message ID, $3 sequence number, $4 lease token.
 --
 -- At Repeatable Read and Serializable, a snapshot taken before the purge still shows the deleted
 -- retry. The statement therefore also counts the message's inbox rows. Such a snapshot shows two:
@@ -25,10 +25,10 @@ SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $
 -- deliveries. The count is therefore skipped if the retry's row version has not been updated or
 -- deleted, which means that xmax is 0 or equals xmin. A claim or renewal locks the row before
 -- updating it, which leaves xmax = xmin on the new version.
--- name: retry_exists
-SELECT 1 FROM (SELECT o.message_id, o.xmax = '0'::xid OR o.xmax = o.xmin AS unchanged FROM inbox_stored AS o, {by_index}
+-- name: retry_leased
+SELECT 1 FROM (SELECT o.message_id, o.receipt, o.xmax = '0'::xid OR o.xmax = o.xmin AS unchanged FROM inbox_stored AS o, {by_index}
                WHERE o.seq BETWEEN $3::bigint AND $3::bigint ORDER BY o.seq LIMIT 1) AS retry
-WHERE message_id = $2::text AND CASE WHEN unchanged THEN true ELSE (
+WHERE message_id = $2::text AND receipt = $4::text AND CASE WHEN unchanged THEN true ELSE (
     SELECT count(*) FROM (SELECT FROM inbox_messages, {by_index}
                           WHERE consumer = $1::text AND message_id BETWEEN $2::text AND $2::text ORDER BY message_id LIMIT 2) AS m) = 1 END;
 

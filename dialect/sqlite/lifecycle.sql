@@ -8,14 +8,14 @@
 -- name: find_record
 SELECT seq, state FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
--- Returns a row if a message that was claimed from a retry queue is still in inbox_stored. If it is
--- gone, the library skips the retry: another delivery may have processed the message, and a purge
--- may then have deleted both the retry and the deduplication record. The check runs after the begin
--- statement has inserted a new inbox row.
+-- Returns a row if a message that was claimed from a retry queue still has that lease. Otherwise the
+-- library skips the retry. Another delivery may have taken over and made the message dead. It may also
+-- have processed the message, and a purge may then have deleted both the retry and the deduplication
+-- record. The check runs after the begin statement has inserted a new inbox row.
 --
--- Arguments: ?1 consumer, ?2 message ID, ?3 sequence number.
--- name: retry_exists
-SELECT 1 FROM inbox_stored WHERE seq = ?3 AND message_id = ?2 AND {owner consumer} = ?1;
+-- Arguments: ?1 consumer, ?2 message ID, ?3 sequence number, ?4 lease token.
+-- name: retry_leased
+SELECT 1 FROM inbox_stored WHERE seq = ?3 AND receipt = ?4 AND message_id = ?2 AND {owner consumer} = ?1;
 
 -- Returns a stored message. It returns a row only if ?2 is the message's lease token, or if ?2 is
 -- empty and the message has no unexpired lease. No row lock is needed, because the transaction
