@@ -139,6 +139,35 @@ func (j *job) hasPassed() bool {
 	return j.isKnown(ctx, key)
 }
 
+// holdsRow reports whether the store confirms the lease on a stored message. It is true for a broker's delivery.
+func (j *job) holdsRow() bool {
+	stored := j.record.Delivery.Stored
+	if stored == nil {
+		return true
+	}
+	claim, ok := stored.Claim.(delivery.Starter)
+	if !ok {
+		return true
+	}
+	ctx, cancel := j.storeContext(j.record)
+	defer cancel()
+	outcome, err := claim.Start(ctx)
+	return err == nil && outcome == inbox.Fresh
+}
+
+// isRejectedDuplicate reports whether a duplicate has failed in the application's middlewares. Other strategies
+// would run those middlewares again to find out.
+func (j *job) isRejectedDuplicate() bool {
+	plain, ok := j.names.(identity.Plain)
+	if !ok || !j.canStore() {
+		return false
+	}
+	ctx, cancel := j.storeContext(j.record)
+	defer cancel()
+	_, duplicate := plain.Duplicate(plain.Failed(j.ctx), func(key inbox.Key) bool { return j.isKnown(ctx, key) })
+	return duplicate
+}
+
 // stateOf returns StateHandled or StateCanceled if the ID of key has that state, and otherwise "". An
 // erased message counts as canceled.
 func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {

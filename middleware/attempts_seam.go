@@ -127,11 +127,17 @@ func (s *seam) isWhole() bool { return !s.watches || !s.watcher.MayHaveParts() }
 // countedIDs returns the IDs under which earlier failures of a running message can be counted.
 func (s *seam) countedIDs(queued bool) []string { return rewriting.CountedIDs(s.e.record, queued) }
 
-// IsProcessed implements [pipeline.Attempts].
-func (a *attemptsStage) IsProcessed(msg *message.Message) bool {
+// MayDeadLetter implements [pipeline.Attempts].
+func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	e := executorOf(msg)
-	// The lookup does not find the row of an accepted message, which a run that has passed has finished.
-	return e != nil && e.record.Delivery.Result().PassedInside && e.seam.isWhole() && (e.record.Key.Claim != nil || e.hasPassed())
+	switch {
+	case e == nil, !e.seam.isWhole():
+		return true
+	case e.record.Delivery.Result().PassedInside:
+		// The lookup does not find the row of an accepted message, which a run that has passed has finished.
+		return e.record.Key.Claim == nil && !e.hasPassed()
+	}
+	return e.holdsRow() && !e.isRejectedDuplicate()
 }
 
 // NextPart implements [pipeline.Attempts].

@@ -25,6 +25,8 @@ import (
 
 // LeaseStore is an [InboxStore] that can lease messages, for [Leased]. Its lease methods run in the
 // unit of work of ctx. The stores of package inboxstore implement it.
+//
+// If ReleaseLease returns [inbox.ErrLeaseLost], the handler's failure does not count.
 type LeaseStore interface {
 	InboxStore
 	TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error)
@@ -168,7 +170,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		}
 		asDelivered.Restore(msg)
 		// Without the lease, a failure or panic must not dead-letter a message that another delivery now handles.
-		if lost := h.release(ctx); lost && !inbox.Transient(err) {
+		if lost := h.release(ctx); !inbox.Transient(err) && (lost || h.hasLostClaim(ctx)) {
 			if p := recover(); p != nil {
 				err = middleware.RecoveredPanicError{V: p, Stacktrace: string(debug.Stack())}
 			}
@@ -244,7 +246,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 func (h *hold) refused(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
 	logLeaseLost.Log(h.cfg.Inbox.Logger,
-		fields(h.key).Add(watermill.LogFields{"lease": h.d.String()}))
+		fields(h.key).Add(watermill.LogFields{"lease": h.d.String(), "error": inbox.Clean(err.Error(), shortErrorLength)}))
 	if h.outage.Load() {
 		err = fmt.Errorf("%w: %w", errRenewalOutage, err)
 	}

@@ -71,7 +71,7 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 			case <-notRenewed:
 			}
 			// After an error, the next renewal causes another check.
-			if outcome, err := claim.Start(connpool.ForLease(ctx, h.d)); err == nil && outcome != inbox.Fresh && ctx.Err() == nil {
+			if h.hasLostClaim(ctx) && ctx.Err() == nil {
 				lose(inbox.ErrLeaseLost)
 				return
 			}
@@ -114,32 +114,35 @@ const (
 func (h *hold) release(ctx context.Context) (lost bool) {
 	if h.key.Claim != nil { // this writes nothing, but tells the inbox that the handler failed
 		_ = h.store.ReleaseLease(ctx, h.key, h.lease)
-		ctx, cancel := h.releaseContext(ctx)
+		return false
+	}
+	held := false // a try has found the lease, and may have committed despite its error
+	try := func() error {
+		ctx, cancel := context.WithTimeout(connpool.ForLease(context.WithoutCancel(uow.Detach(ctx)), h.d), releaseTimeout)
 		defer cancel()
-		outcome, err := h.start(ctx)
-		return err == nil && outcome != inbox.Fresh
+		return h.work.Do(ctx, func(ctx context.Context) error {
+			err := h.store.ReleaseLease(ctx, h.key, h.lease)
+			held = held || err == nil
+			return err
+		}, uow.Retry(h.unitOfWork.cfg.Retries))
 	}
 	expiry := time.Now().Add(h.d)
-	err := h.tryRelease(ctx)
+	err := try()
 	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) && timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
-		err = h.tryRelease(ctx)
+		err = try()
 	}
-	if lost = errors.Is(err, inbox.ErrLeaseLost); err != nil && !lost {
+	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
 		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
 	}
-	return lost
+	return !held && errors.Is(err, inbox.ErrLeaseLost)
 }
 
-func (h *hold) releaseContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(connpool.ForLease(context.WithoutCancel(uow.Detach(ctx)), h.d), releaseTimeout)
-}
-
-func (h *hold) tryRelease(ctx context.Context) error {
-	ctx, cancel := h.releaseContext(ctx)
+// hasLostClaim reports whether the store shows that the inbox subscriber's lease is lost.
+func (h *hold) hasLostClaim(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.d), releaseTimeout)
 	defer cancel()
-	return h.work.Do(ctx, func(ctx context.Context) error {
-		return h.store.ReleaseLease(ctx, h.key, h.lease)
-	}, uow.Retry(h.unitOfWork.cfg.Retries))
+	outcome, err := h.start(ctx)
+	return err == nil && outcome != inbox.Fresh
 }
 
 // mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait.

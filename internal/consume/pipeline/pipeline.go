@@ -92,8 +92,9 @@ type Attempts interface {
 	Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error)
 	// StorePaused stores msg in the inbox instead of handling it, and reports whether the delivery can be acked.
 	StorePaused(msg *message.Message, next message.HandlerFunc) bool
-	// IsProcessed reports whether the whole message is processed or a duplicate, although a middleware has failed.
-	IsProcessed(msg *message.Message) bool
+	// MayDeadLetter reports whether a failed delivery still decides about its message. It does not if the whole message
+	// is processed or a duplicate, or if the delivery has lost its lease on a stored message.
+	MayDeadLetter(msg *message.Message) bool
 	// NextPart is called if the application's middlewares pass on a message again in the same delivery,
 	// for example as another part of a split message. After an error, that message must not run.
 	NextPart(msg *message.Message) error
@@ -151,14 +152,13 @@ func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) { return s.Pause.handle(msg, store, handle) }
 }
 
-// deadLetter returns DeadLetter, which must not publish a processed message whose middleware has failed afterward.
-// Attempts acks such a message as a duplicate.
+// deadLetter returns DeadLetter, limited by [Attempts.MayDeadLetter]. Attempts receives the other failures.
 func (s Stages) deadLetter() message.HandlerMiddleware {
 	if s.DeadLetter == nil || s.Attempts == nil {
 		return s.DeadLetter
 	}
 	reveal := MapError(func(err error) error {
-		if hidden := (processedError{}); errors.As(err, &hidden) {
+		if hidden := (withheldError{}); errors.As(err, &hidden) {
 			return hidden.cause
 		}
 		return err
@@ -166,19 +166,19 @@ func (s Stages) deadLetter() message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return reveal(s.DeadLetter(func(msg *message.Message) ([]*message.Message, error) {
 			produced, err := next(msg)
-			if err != nil && !inbox.Transient(err) && s.Attempts.IsProcessed(msg) {
-				err = processedError{err}
+			if err != nil && !inbox.Transient(err) && !s.Attempts.MayDeadLetter(msg) {
+				err = withheldError{err}
 			}
 			return produced, err
 		}))
 	}
 }
 
-// processedError hides an error from DeadLetter, which ignores transient errors.
-type processedError struct{ cause error }
+// withheldError hides an error from DeadLetter, which ignores transient errors.
+type withheldError struct{ cause error }
 
-func (p processedError) Error() string { return p.cause.Error() }
-func (processedError) Unwrap() error   { return inbox.ErrInterrupted }
+func (p withheldError) Error() string { return p.cause.Error() }
+func (withheldError) Unwrap() error   { return inbox.ErrInterrupted }
 
 func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
