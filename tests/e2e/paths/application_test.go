@@ -38,8 +38,8 @@ type application struct {
 	subscriber router.SubscriberConfig
 	around     []message.HandlerMiddleware // for each delivery of "a"
 
-	// During an outage, the handler and the dead-letter topic fail, and record nothing.
-	outage              atomic.Bool
+	// While providerDown is set, the handler and the dead-letter topic fail, and record nothing.
+	providerDown        atomic.Bool
 	hookDown, topicDown atomic.Bool
 	letters             fake.Publisher
 	position, active    atomic.Int32
@@ -91,7 +91,7 @@ func (r *rendezvous) before(next message.HandlerFunc) message.HandlerFunc {
 func (a *application) middleware(p *replica) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			if a.outage.Load() {
+			if a.providerDown.Load() {
 				return next(msg)
 			}
 			a.active.Add(1)

@@ -38,11 +38,11 @@ type cell struct {
 	ids      []string // the messages of the story
 	extras   []string // the messages that the path or mode adds
 	paused   bool
-	// hurried is set if timeouts are so short that any delivery can exceed them on a busy machine. Runs are then not compared.
-	hurried    bool
-	late       bool   // the story delays the message until its neighbor has finished
-	finish     func() // lets a stalled delivery proceed
-	unreliable bool   // the story freezes or breaks a link
+	// shortTimeouts is set if timeouts are so short that any delivery can exceed them on a busy machine. Runs are then not compared.
+	shortTimeouts  bool
+	missesNeighbor bool   // the story delays the message until its neighbor has finished
+	finish         func() // lets a stalled delivery proceed
+	unreliable     bool   // the story freezes or breaks a link
 }
 
 func newCell(t *testing.T, at coordinates, db *harness.Database) *cell {
@@ -116,7 +116,9 @@ func (c *cell) run() bool {
 func (c *cell) checkEvidence() (tookMode bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if sources := c.evidence.fromBroker; len(sources) > 0 {
+	if sources := c.evidence.fromBroker; len(sources) == 0 {
+		require.True(c.t, c.shortTimeouts || c.want().runs == "", "the message was not delivered")
+	} else {
 		require.Equal(c.t, c.path.state == "", sources[0], "whether the broker delivered the message")
 	}
 	calls, shared := c.evidence.transactions["a"], false
@@ -127,7 +129,7 @@ func (c *cell) checkEvidence() (tookMode bool) {
 	if !c.shares() {
 		require.False(c.t, shared, "the message shared a transaction")
 	}
-	return shared || !c.shares() || len(calls) == 0 || c.late
+	return shared || !c.shares() || len(calls) == 0 || c.missesNeighbor
 }
 
 func (c *cell) orderingKey(msg *message.Message) string {
@@ -149,7 +151,7 @@ func (c *cell) await(what string, done func() bool) {
 
 func (c *cell) settle() {
 	c.t.Helper()
-	c.await("the messages to settle", func() bool { return c.active.Load() == 0 && c.idle() })
+	c.await("the messages to settle", func() bool { return c.active.Load() == 0 && c.idle() && c.active.Load() == 0 })
 }
 
 // idle reports whether no message is unacked, leased or due. It reads the table, because the store's methods give no
@@ -174,7 +176,7 @@ func (c *cell) query(statement string) (column []string) {
 }
 
 func (c *cell) outcome() outcome {
-	for c.settle(); c.hurried && c.hasten(c.extras...) > 0; {
+	for c.settle(); c.shortTimeouts && c.retryNow(c.extras...) > 0; {
 		c.settle()
 	}
 	c.stopAll()
@@ -190,7 +192,7 @@ func (c *cell) outcome() outcome {
 	for _, ids := range [][]string{effects, output} {
 		require.ElementsMatch(c.t, append(strings.Fields(story(ids)), c.extras...), ids, "each healthy message takes effect once")
 	}
-	if c.hurried {
+	if c.shortTimeouts {
 		c.runs = nil
 	}
 	return outcome{

@@ -23,7 +23,6 @@ func (s scope) has(at coordinates) bool {
 const (
 	retryQueue    = "retried, paused, blocked, replayed"
 	acceptedQueue = "accepted, intake"
-	inTransaction = "transactional, shared, batch"
 )
 
 // A difference is a deliberate rule that applies only to some cells. The manual lists its scope and its rule.
@@ -86,8 +85,14 @@ var differences = []difference{
 		changes: map[string]outcome{"B12 context value": {seen: "<nil>"}},
 	},
 	{
+		scope:   scope{paths: "broker"},
+		rule:    "A delivery that stalls before its handler can still run after a redelivery has failed or become dead, like any duplicate. On other paths, it has lost its lease.",
+		reason:  "The inbox cannot tell a stalled delivery from a producer's resend.",
+		changes: map[string]outcome{"B4 B14 late start after a takeover that was declined": once("a a")},
+	},
+	{
 		scope:   scope{paths: "accepted"},
-		rule:    "Nil and empty payloads are not distinguished.",
+		rule:    "Metadata must be text, and nil and empty payloads are not distinguished.",
 		reason:  "The row has no delivery header, so the driver decides.",
 		changes: map[string]outcome{"B11 nil payload": {seen: "nil and empty are confused"}, "B11 empty payload": {seen: "nil and empty are confused"}},
 	},
@@ -113,33 +118,30 @@ var differences = []difference{
 	},
 	{
 		scope:   scope{modes: "leased"},
-		rule:    "`Accept` skips a duplicate of a running message, even if that run then fails.",
+		rule:    "`Accept` skips a duplicate of a running message, even if that message then fails or becomes dead.",
 		reason:  "The lease is a committed reservation, so Accept has no lock to wait for.",
 		changes: map[string]outcome{"A6 accepted twin of a running message that fails": once("a a")},
 	},
 }
 
-// impossible lists the cells that cannot run.
-var impossible = []struct {
-	scope
-	scenarios *regexp.Regexp
-	reason    string
-}{
-	{scope{paths: "intake", modes: "shared, batch"}, regexp.MustCompile(""), "The router rejects a throttled handler in these modes."},
-	{scope{paths: "broker"}, regexp.MustCompile("a waiting message"), "The inbox does not know a message that waits in its broker."},
-	{scope{paths: "paused"}, regexp.MustCompile("context value"), "The router holds such a message instead of storing it."},
-	{scope{paths: "accepted"}, regexp.MustCompile("binary metadata"), "Accept rejects the envelope."},
-	{scope{modes: "leased"}, regexp.MustCompile("unique violation|after a rollback"), "The handler has no transaction."},
-	{scope{modes: inTransaction}, regexp.MustCompile("^A15|a leased message"), "The handler's transaction locks the message against a takeover or an erasure."},
+// A requirement makes the cells of a scope impossible for the scenarios that need it.
+type requirement struct {
+	excludes scope
+	reason   string
 }
 
+var (
+	anyHandler       = &requirement{scope{"intake", "shared, batch"}, "The router rejects a throttled handler in these modes."}
+	storedMessage    = &requirement{scope{paths: "broker"}, "The inbox has no row and no lease for a message that waits in its broker or in a middleware."}
+	contextValue     = &requirement{scope{paths: "paused"}, "The router holds such a message instead of storing it."}
+	binaryMetadata   = &requirement{scope{paths: "accepted"}, "Accept rejects the envelope."}
+	countBeforeStart = &requirement{scope{modes: "shared"}, "The router rejects CountBeforeStart with Batch."}
+	transaction      = &requirement{scope{modes: "leased"}, "The handler has no transaction."}
+	noTransaction    = &requirement{scope{modes: "transactional, shared, batch"}, "The transaction locks the message until the handler returns."}
+)
+
 func (at coordinates) impossible() bool {
-	for _, i := range impossible {
-		if i.has(at) && i.scenarios.MatchString(at.scenario.name) {
-			return true
-		}
-	}
-	return false
+	return anyHandler.excludes.has(at) || at.scenario.needs != nil && at.scenario.needs.excludes.has(at)
 }
 
 func (at coordinates) want() outcome {

@@ -38,7 +38,7 @@ var paths = []path{
 				c.start()
 			}
 		},
-		release: func(c *cell, messages ...*message.Message) { c.hasten(message.Messages(messages).IDs()...) },
+		release: func(c *cell, messages ...*message.Message) { c.retryNow(message.Messages(messages).IDs()...) },
 	},
 	{
 		name: "paused", waits: "paused", state: inbox.StateWaiting,
@@ -53,7 +53,7 @@ var paths = []path{
 			}
 			c.send(messages...)
 		},
-		release: func(c *cell, _ ...*message.Message) { c.hasten("before-a", "before-"+neighbor) },
+		release: func(c *cell, _ ...*message.Message) { c.retryNow("before-a", "before-"+neighbor) },
 	},
 	{
 		name: "replayed", waits: "paused", state: inbox.StateAccepted,
@@ -93,7 +93,7 @@ type mode struct {
 var modes = []mode{
 	{name: "transactional"},
 	{name: "shared", config: router.SubscriberConfig{Batch: 10}},
-	{name: "batch", batch: &router.BatchConfig{MaxMessages: 2, Wait: time.Millisecond, PublishTopic: returned}},
+	{name: "batch", batch: &router.BatchConfig{MaxMessages: 2, Wait: 5 * time.Millisecond, PublishTopic: returned}},
 	{name: "leased", config: router.SubscriberConfig{Mode: router.Leased}},
 }
 

@@ -37,7 +37,7 @@ func (uncheckedOutbox) Check(context.Context) error { return nil }
 // start starts a replica, which receives the broker's unacked messages and the story's further steps.
 func (c *cell) start() {
 	p, beginner := &replica{link: &link{Beginner: c.db.Beginner}}, c.db.Beginner
-	if c.unreliable { // a link hides the driver's optional methods
+	if c.unreliable { // a link hides most of the driver's optional methods
 		beginner = p.link
 	}
 	work := uow.New(beginner, c.db.Dialect)
@@ -104,6 +104,10 @@ func (l *link) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) 
 		return nil, err
 	}
 	return &linkConn{conn, l, visitIn(ctx), sync.OnceFunc(l.frozen.RUnlock)}, nil
+}
+
+func (l *link) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+	return l.Beginner.(uow.Looker).Look(ctx, query, args...)
 }
 
 type linkConn struct {

@@ -36,18 +36,18 @@ var contentScenarios = []scenario{
 				row, err := c.outbox.Read(c.t.Context(), row.Seq)
 				require.NoError(c.t, err)
 				if e, m := row.Envelope, row.Envelope.Message; string(m.Payload) == "a" {
-					c.see("event of %s in %s, traced: %t", e.Tenant, m.Metadata.Get("correlation_id"), strings.Contains(m.Metadata.Get("traceparent"), traceID))
+					c.see("%s for %s in %s, traced: %t", e.Topic, e.Tenant, m.Metadata.Get("correlation_id"), strings.Contains(m.Metadata.Get("traceparent"), traceID))
 				}
 			}
 		},
-		want: once("a", "unchanged on payments, trace "+traceID, "event of acme in checkout, traced: true"),
+		want: once("a", "unchanged on payments, trace "+traceID, "published for acme in checkout, traced: true", "returned for acme in checkout, traced: true"),
 	},
 	keepsNil("B11 nil payload", nil, []byte{}),
 	keepsNil("B11 empty payload", []byte{}, nil),
-	keepsContent("B11 modified message", func(*cell) {}),
-	keepsContent("B11 binary metadata", func(c *cell) { c.a.Metadata.Set("signature", "\x00\xff") }),
+	keepsContent("B11 modified message", nil, func(*cell) {}),
+	keepsContent("B11 binary metadata", binaryMetadata, func(c *cell) { c.a.Metadata.Set("signature", "\x00\xff") }),
 	{
-		name: "B12 context value", given: func(c *cell) { c.broker.setsValue = true },
+		name: "B12 context value", needs: contextValue, given: func(c *cell) { c.broker.setsValue = true },
 		handler: []action{func(c *call) error {
 			c.see("%v", c.msg.Context().Value(fromBroker{}))
 			return nil
@@ -65,9 +65,9 @@ var contentScenarios = []scenario{
 }
 
 // keepsContent returns a scenario in which a handler modifies its message, which is then retried, dead and replayed.
-func keepsContent(name string, set func(*cell)) scenario {
+func keepsContent(name string, needs *requirement, set func(*cell)) scenario {
 	return scenario{
-		name: name,
+		name: name, needs: needs,
 		given: func(c *cell) {
 			set(c)
 			modify := func(act action) action {

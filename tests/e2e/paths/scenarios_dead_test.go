@@ -25,7 +25,7 @@ var deadScenarios = []scenario{
 	{
 		name: "B14 hook fails", handler: []action{decline, decline},
 		given: func(c *cell) { c.hookDown.Store(true) },
-		then:  func(c *cell) { c.look(); c.hookDown.Store(false); c.retry() },
+		then:  func(c *cell) { c.seeStates(); c.hookDown.Store(false); c.retry() },
 		want:  refunded("a a", "a retrying(1)"),
 	},
 	{
@@ -60,7 +60,7 @@ var deadScenarios = []scenario{
 	{
 		name: "B6 dead-letter topic is unavailable", handler: []action{fail},
 		given: func(c *cell) { deadLetterTopic(c); c.topicDown.Store(true) },
-		then:  func(c *cell) { c.look(); c.retry(); c.send(c.a) },
+		then:  func(c *cell) { c.seeStates(); c.retry(); c.send(c.a) },
 		want:  once("a a", "a retrying(1)"),
 	},
 }
@@ -68,7 +68,7 @@ var deadScenarios = []scenario{
 func deadLetterTopic(c *cell) {
 	c.config.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &c.letters}
 	c.letters.Before = func(*message.Message) error {
-		if c.outage.Load() || c.topicDown.Load() {
+		if c.providerDown.Load() || c.topicDown.Load() {
 			return errUnavailable
 		}
 		return nil

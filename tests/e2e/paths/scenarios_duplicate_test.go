@@ -8,17 +8,17 @@ var duplicateScenarios = []scenario{
 		want: outcome{runs: "a A", effects: "a A", events: "a A", states: "a processed, A processed"},
 	},
 	{
-		name:    "B11 copy of a waiting message",
+		name: "B11 copy of a waiting message", needs: storedMessage,
 		waiting: func(c *cell) { c.accept(c.a); c.settle(); c.broker.publish(c.a); c.settle() },
 		want:    once("a"),
 	},
 	{
-		name: "A2 twin of a waiting message", given: ordered,
+		name: "A2 twin of a waiting message", needs: storedMessage, given: ordered,
 		waiting: func(c *cell) { c.send(c.twin()) },
 		want:    once("a"),
 	},
 	{
-		name: "A2 twin of a waiting message that is declined", given: ordered, handler: []action{decline},
+		name: "A2 twin of a waiting message that is declined", needs: storedMessage, given: ordered, handler: []action{decline},
 		waiting: func(c *cell) { c.send(c.twin()) },
 		want:    outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a dead, twin processed"},
 	},
@@ -37,12 +37,12 @@ var duplicateScenarios = []scenario{
 	},
 	{
 		name: "B6 failing copies of a retrying message", handler: []action{fail},
-		then: func(c *cell) { c.sendFailing(c.a, c.a, c.a); c.look(); c.retry() },
+		then: func(c *cell) { c.sendFailing(c.a, c.a, c.a); c.seeStates(); c.retry() },
 		want: once("a a", "a retrying(1)"),
 	},
 	{
 		name: "B11 copy of a retrying message", handler: []action{fail},
-		then: func(c *cell) { c.send(c.a); c.look(); c.retry() },
+		then: func(c *cell) { c.send(c.a); c.seeStates(); c.retry() },
 		want: once("a a", "a processed"),
 	},
 	{

@@ -5,6 +5,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"io"
+	"runtime"
 	"slices"
 	"time"
 
@@ -48,6 +49,13 @@ var failureScenarios = []scenario{
 		then: func(c *cell) { f := c.stored("a"); c.see("due in over %s", f.At.Sub(f.Now).Truncate(4*time.Hour)) },
 		want: failedOnce.but(outcome{seen: "due in over 4h0m0s"}),
 	},
+	{
+		name: "B6 CountBeforeStart", needs: countBeforeStart, handler: []action{fail, fail, fail},
+		given: func(c *cell) { c.config.Retry.CountBeforeStart = true },
+		then:  func(c *cell) { c.retry(); c.seeStates(); c.retry() },
+		want:  refunded("a a a", "a retrying(2)"),
+	},
+	{name: "A5 Goexit", handler: []action{func(*call) error { runtime.Goexit(); return nil }}, then: (*cell).retry, want: once("a a")},
 	{name: "A5 panic", handler: []action{crash}, want: failedOnce},
 	{name: "A5 ack before an error", handler: []action{func(c *call) error { c.msg.Ack(); return errUnavailable }}, want: failedOnce},
 	{
@@ -56,7 +64,7 @@ var failureScenarios = []scenario{
 		want:    failedOnce,
 	},
 	{
-		name: "A7 unique violation",
+		name: "A7 unique violation", needs: transaction,
 		handler: []action{func(c *call) error {
 			_, err := c.tx.ExecContext(c.msg.Context(), "INSERT INTO ledger SELECT * FROM ledger")
 			return err
@@ -64,11 +72,11 @@ var failureScenarios = []scenario{
 		want: failedOnce,
 	},
 	{
-		name: "A9 B14 success after a rollback", handler: []action{rollBack, rollBack, rollBack, decline},
+		name: "A9 B14 success after a rollback", needs: transaction, handler: []action{rollBack, rollBack, rollBack, decline},
 		then: func(c *cell) {
 			c.retry()
 			c.retry()
-			c.look()
+			c.seeStates()
 			c.see("hooks: %s", c.query("SELECT id FROM ledger WHERE kind = 'hook'"))
 			c.replay()
 		},
@@ -76,22 +84,22 @@ var failureScenarios = []scenario{
 	},
 	{
 		name: "B6 nack", handler: []action{nack, fail},
-		given: func(c *cell) { c.config.Accepted.MinRetry, c.config.Accepted.MaxRetry = backoff, backoff },
+		given: nackBackoff,
 		then:  (*cell).retry,
 		want:  failedOnce.but(outcome{runs: "a a"}),
 	},
 	{
 		name: "A5 success after a timeout",
 		given: func(c *cell) {
-			c.around, c.hurried = always[message.HandlerMiddleware](builtin.Timeout(timeout)), true
+			c.around, c.shortTimeouts = always[message.HandlerMiddleware](builtin.Timeout(timeout)), true
 		},
 		handler: always[action](func(c *call) error { _ = stallUnlessCanceled(c); return nil }),
 		want:    outcome{states: "a retrying(1)"},
 	},
-	{name: "A28 middleware drops the message", given: instead(nil), then: func(c *cell) { c.look(); c.send(c.a) }, want: once("a", "")},
+	{name: "A28 middleware drops the message", given: instead(nil), then: func(c *cell) { c.seeStates(); c.send(c.a) }, want: once("a", "")},
 	{name: "B14 middleware rejects the message", given: instead(middleware.Permanent(errUnavailable)), want: refunded("")},
 	{name: "A28 middleware swallows the error", given: afterward(nil), handler: []action{fail}, want: outcome{runs: "a"}},
-	{name: "A28 middleware fails after the commit", given: afterward(middleware.Permanent(errUnavailable)), want: once("a")},
+	{name: "A28 middleware fails after the commit", given: all(afterward(middleware.Permanent(errUnavailable)), deadLetterTopic), want: once("a")},
 }
 
 func crash(*call) error { panic("bug") }
@@ -118,6 +126,9 @@ func instead(err error) func(*cell) {
 func afterward(err error) func(*cell) {
 	return intercept(func(_ *cell, next func() error) error { _ = next(); return err })
 }
+
+// nackBackoff gives a nacked accepted message a long delay, like that of other paths.
+func nackBackoff(c *cell) { c.config.Accepted.MinRetry, c.config.Accepted.MaxRetry = backoff, backoff }
 
 func nack(c *call) error {
 	c.msg.Nack()

@@ -18,62 +18,85 @@ var interruptionScenarios = []scenario{
 	{
 		name: "B6 B12 handler exceeds the ack deadline", handler: always[action](stallUnlessCanceled),
 		given: func(c *cell) {
-			c.broker.ackDeadline, c.config.Accepted.HandleTimeout, c.hurried = timeout, timeout, true
+			c.broker.ackDeadline, c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, timeout, true
 		},
 		want: outcome{states: "a retrying(1)"},
 	},
 	{
 		name: "B12 handler exceeds HandleTimeout", handler: always[action](stallUnlessCanceled),
-		given:   func(c *cell) { c.config.Accepted.HandleTimeout, c.hurried = timeout, true },
-		running: func(*cell) { time.Sleep(3 * timeout) },
-		want:    once(""),
+		given: func(c *cell) { c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, true },
+		running: func(c *cell) {
+			if time.Sleep(2 * timeout); c.want().effects == "" {
+				c.settle() // a busy machine can delay the expected timeout
+			}
+		},
+		want: once(""),
 	},
 	{
 		name: "A20 graceful shutdown", handler: []action{stallUnlessCanceled},
-		running: func(c *cell) { time.AfterFunc(moment, c.finish); c.stop(); c.start() },
-		want:    once("a"),
-	},
-	{
-		name: "A20 shutdown interrupts the handler", handler: []action{stallUnlessCanceled, fail},
-		given: func(c *cell) { c.config.CloseTimeout = 50 * time.Millisecond },
 		running: func(c *cell) {
+			go c.stop()
+			c.await("the shutdown", func() bool { return c.log.Count("info", "Closing router") == len(c.replicas) })
+			time.Sleep(moment) // the handler is slow
+			c.finish()
 			c.stop()
-			c.awaitCancellation()
-			c.takeOver() // the shutdown need not wait for the release of a lease
+			c.start()
 		},
-		want: failedOnce.but(outcome{runs: "a a"}),
+		want: once("a"),
 	},
 	{
-		name: "B4 takeover before the handler",
-		given: func(c *cell) {
-			c.unreliable, c.late = true, true
-			intercept(func(c *cell, next func() error) error { _ = c.stall(context.Background()); return next() })(c)
-		},
+		name: "A20 shutdown interrupts the handler", given: quickShutdown, handler: []action{stallUnlessCanceled, fail},
+		running: interrupt,
+		want:    failedOnce.but(outcome{runs: "a a"}),
+	},
+	{
+		name: "B4 late start after a takeover", given: stallInMiddleware(nil),
 		running: (*cell).takeOver,
 		want:    once("a"),
 	},
 	{
-		name: "A15 success after a takeover", given: unreliable, handler: []action{stallThen(succeed)},
+		name: "B4 B14 late start after a takeover that was declined", given: stallInMiddleware(nil), handler: []action{decline},
+		running: (*cell).takeOver,
+		want:    refunded("a"),
+	},
+	{
+		name: "A4 B4 middleware fails after a takeover", given: all(stallInMiddleware(errUnavailable), deadLetterTopic),
+		running: (*cell).takeOver,
+		want:    once("a"),
+	},
+	{
+		name: "A15 B6 release commits after its timeout", needs: noTransaction, given: unreliable,
+		handler: []action{func(c *call) error {
+			c.link.breaks.Store(&breakage{c, func(conn uow.Conn) error {
+				c.see("timed out")
+				return errors.Join(context.DeadlineExceeded, conn.Commit(c.t.Context()))
+			}})
+			return decline(c)
+		}},
+		want: refunded("a", "timed out"),
+	},
+	{
+		name: "A15 success after a takeover", needs: noTransaction, given: unreliable, handler: []action{stallThen(succeed)},
 		running: (*cell).takeOver,
 		want:    once("a a").but(outcome{effects: "a a"}),
 	},
 	{
-		name: "A15 error after a takeover", given: func(c *cell) { unreliable(c); deadLetterTopic(c) }, handler: []action{stallThen(fail)},
+		name: "A15 error after a takeover", needs: noTransaction, given: all(unreliable, deadLetterTopic), handler: []action{stallThen(fail)},
 		running: (*cell).takeOver,
 		want:    once("a a"),
 	},
 	{
-		name: "A15 panic after a takeover", given: func(c *cell) { unreliable(c); deadLetterTopic(c) }, handler: []action{stallThen(crash)},
+		name: "A15 panic after a takeover", needs: noTransaction, given: all(unreliable, deadLetterTopic), handler: []action{stallThen(crash)},
 		running: (*cell).takeOver,
 		want:    once("a a"),
 	},
 	{
-		name: "A15 B14 permanent error after a takeover that failed", given: unreliable, handler: []action{stallThen(decline), fail},
+		name: "A15 B14 permanent error after a takeover that failed", needs: noTransaction, given: unreliable, handler: []action{stallThen(decline), fail},
 		running: (*cell).takeOver, then: (*cell).retry,
 		want: once("a a a"),
 	},
 	{
-		name: "A15 takeover cancels the handler", handler: []action{stallUnlessCanceled},
+		name: "A15 takeover cancels the handler", needs: noTransaction, handler: []action{stallUnlessCanceled},
 		given:   func(c *cell) { c.unreliable, c.config.Accepted.Lease = true, 8*time.Second },
 		running: func(c *cell) { c.takeOver(); c.awaitCancellation() },
 		want:    once("a a"),
@@ -84,12 +107,31 @@ var interruptionScenarios = []scenario{
 
 func unreliable(c *cell) { c.unreliable = true }
 
+func quickShutdown(c *cell) { c.unreliable, c.config.CloseTimeout = true, moment }
+
+func interrupt(c *cell) {
+	c.stop()
+	c.awaitCancellation()
+	c.takeOver() // the shutdown need not wait for the release of a lease
+}
+
+// stallInMiddleware stalls the first delivery before its handler. The middleware then returns err, or else calls the handler.
+func stallInMiddleware(err error) func(*cell) {
+	return all(unreliable, func(c *cell) { c.missesNeighbor = true }, intercept(func(c *cell, next func() error) error {
+		if _ = c.stall(context.Background()); err != nil {
+			return err
+		}
+		return next()
+	}))
+}
+
 func (c *cell) awaitCancellation() {
 	c.await("the handler's cancellation", func() bool { return c.active.Load() == 0 })
 }
 
 // takeOver freezes the replica until its leases have expired, and a new replica has finished the deliveries.
 func (c *cell) takeOver() {
+	require.True(c.t, c.unreliable, "a takeover needs given: unreliable")
 	c.link.frozen.Lock()
 	defer c.link.frozen.Unlock()
 	for _, table := range []string{"inbox_messages", "inbox_stored"} {

@@ -10,7 +10,7 @@ import (
 )
 
 var operatorScenarios = []scenario{
-	{name: "F3 cancel a waiting message", waiting: (*cell).cancel, then: (*cell).resend, want: outcome{states: "a canceled", seen: "in time: true"}},
+	{name: "F3 cancel a waiting message", needs: storedMessage, waiting: (*cell).cancel, then: (*cell).resend, want: outcome{states: "a canceled", seen: "in time: true"}},
 	{
 		name: "F3 cancel a running message", handler: []action{stallThen(succeed)},
 		running: func(c *cell) { c.meanwhile(c.cancel) },
@@ -25,16 +25,21 @@ var operatorScenarios = []scenario{
 		},
 		want: once("a a", "in time: true"),
 	},
-	{name: "F5 erase a waiting message", waiting: (*cell).erase, then: resendErased, want: outcome{states: "a canceled"}},
+	{name: "F5 erase a waiting message", needs: storedMessage, waiting: (*cell).erase, then: resendErased, want: outcome{states: "a canceled"}},
 	{
 		name: "F5 erase a dead message", handler: []action{decline},
 		then: func(c *cell) { c.cancel(); c.erase(); c.replayAll(); resendErased(c) },
 		want: outcome{runs: "a twin", effects: "twin", events: "twin", hooks: "a", states: "a canceled, twin processed", seen: "in time: false"},
 	},
 	{
-		name: "F5 erase a leased message that then fails", handler: []action{stallThen(decline)},
+		name: "F5 erase a leased message that then fails", needs: noTransaction, handler: []action{stallThen(decline)},
 		running: (*cell).erase, then: resendErased,
 		want: outcome{runs: "a", states: "a canceled"},
+	},
+	{
+		name: "F5 erase a message that a middleware then rejects", needs: storedMessage, given: all(stallInMiddleware(errUnavailable), deadLetterTopic),
+		running: (*cell).erase, then: resendErased,
+		want: outcome{states: "a canceled"},
 	},
 	{
 		name: "F5 handler erases its message",
@@ -46,7 +51,7 @@ var operatorScenarios = []scenario{
 	},
 	{
 		name: "A18 purge keeps unfinished messages and their hook", handler: []action{fail, decline, decline},
-		then: func(c *cell) { purge(c); c.look(); c.retry(); purge(c); c.replay() },
+		then: func(c *cell) { purge(c); c.seeStates(); c.retry(); purge(c); c.replay() },
 		want: refunded("a a a", "a retrying(1)"),
 	},
 	{

@@ -2,17 +2,28 @@ package paths_test
 
 var orderScenarios = []scenario{
 	{
-		name: "B13 successors of a waiting message", given: ordered, handler: []action{fail},
+		name: "B13 successors of a waiting message", needs: storedMessage, given: ordered, handler: []action{fail},
 		waiting: sendSuccessors,
 		then:    (*cell).retry,
 		want:    inOrder("a a b c", "a b c"),
+	},
+	{
+		name: "B4 B13 takeover with successors", needs: storedMessage, given: all(ordered, stallInMiddleware(nil)), handler: []action{fail},
+		waiting: sendSuccessors, running: (*cell).takeOver, then: (*cell).retry,
+		want: inOrder("a a b c", "a b c"),
+	},
+	{
+		name: "A20 B13 shutdown with successors", needs: storedMessage, given: all(ordered, quickShutdown), handler: []action{stallUnlessCanceled},
+		waiting: sendSuccessors, running: interrupt,
+		want: inOrder("a a b c", "a b c"),
 	},
 	{
 		name: "B11 B13 retry blocks only its key", given: ordered, handler: []action{fail},
 		then: func(c *cell) {
 			sendSuccessors(c)
 			c.send(with(c.payment("d"), "account", "other"))
-			c.look()
+			c.seeStates()
+			c.send(c.a)
 			c.retry()
 		},
 		want: inOrder("a d a b c", "d a b c").but(outcome{
@@ -21,7 +32,7 @@ var orderScenarios = []scenario{
 	},
 	{
 		name: "B7 B13 replay follows its successors", given: ordered, handler: []action{fail, decline},
-		then: func(c *cell) { c.script("b", fail); sendSuccessors(c); c.retry(); c.replay(); c.hasten("b") },
+		then: func(c *cell) { c.script("b", fail); sendSuccessors(c); c.retry(); c.replay(); c.retryNow("b") },
 		want: inOrder("a a b b c a", "b c a").but(outcome{hooks: "a"}),
 	},
 	{
@@ -36,7 +47,7 @@ var orderScenarios = []scenario{
 	},
 	{
 		name: "B6 B13 nack blocks the key", handler: []action{func(c *call) error { c.msg.Nack(); return errUnavailable }},
-		given: func(c *cell) { ordered(c); c.config.Accepted.MinRetry, c.config.Accepted.MaxRetry = backoff, backoff },
+		given: all(ordered, nackBackoff),
 		then:  func(c *cell) { sendSuccessors(c); c.retry() },
 		want:  inOrder("a a b c", "a b c"),
 	},

@@ -45,6 +45,15 @@ func with(msg *message.Message, key, value string) *message.Message {
 	return msg
 }
 
+// all combines steps.
+func all(steps ...func(*cell)) func(*cell) {
+	return func(c *cell) {
+		for _, step := range steps {
+			step(c)
+		}
+	}
+}
+
 func ordered(c *cell) {
 	c.subscriber.OrderingKey = func(msg *message.Message) string { return msg.Metadata.Get("account") }
 }
@@ -75,9 +84,9 @@ func (c *cell) send(messages ...*message.Message) {
 
 // sendFailing leaves the messages retrying.
 func (c *cell) sendFailing(messages ...*message.Message) {
-	c.outage.Store(true)
+	c.providerDown.Store(true)
 	c.send(messages...)
-	c.outage.Store(false)
+	c.providerDown.Store(false)
 }
 
 // resend sends the duplicates of "a" by ID and by key, through the broker and through Accept.
@@ -116,8 +125,8 @@ func (c *cell) resume() {
 	c.paused = false
 }
 
-// hasten makes retries due together, and returns their number. It does not wait.
-func (c *cell) hasten(ids ...string) int {
+// retryNow makes retries due together, and returns their number. It does not wait.
+func (c *cell) retryNow(ids ...string) int {
 	var rows []int64
 	for _, id := range ids {
 		if f := c.stored(id); f.At.After(f.Now) {
@@ -130,7 +139,7 @@ func (c *cell) hasten(ids ...string) int {
 }
 
 func (c *cell) retry() {
-	c.hasten("a")
+	c.retryNow("a")
 	c.settle()
 }
 
@@ -190,8 +199,8 @@ func (c *cell) states() string {
 	return strings.Join(states, ", ")
 }
 
-// look adds the current states to the observations.
-func (c *cell) look() { c.see("%s", c.states()) }
+// seeStates adds the current states to the observations.
+func (c *cell) seeStates() { c.see("%s", c.states()) }
 
 // once returns the outcome of a story in which only "a" takes effect.
 func once(runs string, seen ...string) outcome {

@@ -42,6 +42,7 @@ func TestMain(m *testing.M) {
 // A scenario is the story of message "a". Each step begins when no message is running or due.
 type scenario struct {
 	name    string
+	needs   *requirement
 	given   func(*cell) // changes the settings or the message
 	handler []action    // for each delivery of "a" that reaches the handler; further deliveries succeed
 	waiting func(*cell) // runs while the message waits on its path
