@@ -79,3 +79,19 @@ type Forgetful struct{ *inboxstore.Store }
 func (Forgetful) Postpone(context.Context, inbox.Postponed, func(int) time.Duration) (int, time.Duration, error) {
 	return 1, time.Second, nil
 }
+
+// Unfenced is an inbox that lets Consumer complete a message that another process has taken over and processed. A
+// leased handler's output then commits twice.
+type Unfenced struct {
+	*inboxstore.Store
+	Consumer string
+}
+
+// TryBegin reports a duplicate as fresh.
+func (u Unfenced) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	outcome, err := u.Store.TryBegin(ctx, key)
+	if key.Consumer == u.Consumer && outcome == inbox.Duplicate {
+		outcome = inbox.Fresh
+	}
+	return outcome, err
+}

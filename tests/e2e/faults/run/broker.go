@@ -23,21 +23,25 @@ func newPublisher(url string, logger watermill.LoggerAdapter) (message.Publisher
 
 func newSubscriber(url, consumer string, inFlight int, quorum bool, logger watermill.LoggerAdapter) (*rabbitmq.Subscriber, error) {
 	cfg := queueConfig(url, consumer)
-	if consumer == tracking {
+	if singleActive(consumer) {
 		cfg.Queue.Arguments = trackingArguments(quorum)
 	}
 	return rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: inFlight}, logger)
 }
 
 // queues returns the topic of each consumer that has a broker queue.
-func queues(topics string) map[string]string {
-	placed := topics + ".placed"
-	return map[string]string{billing: placed, ledger: placed, tracking: placed, observer: placed, mailing: topics + ".charged"}
+func (a assignment) queues() map[string]string {
+	placed := a.Topics + ".placed"
+	topics := map[string]string{billing: placed, ledger: placed, tracking: placed, observer: placed, mailing: a.Topics + ".charged"}
+	if !a.Rolling {
+		topics[intake], topics[printing] = placed, a.Topics+".labeled"
+	}
+	return topics
 }
 
 // declareQueues must run before the first publish, because an exchange drops messages if no queue is bound to it.
-func declareQueues(url, topics string, quorum bool) error {
-	for consumer, topic := range queues(topics) {
+func declareQueues(url string, queues map[string]string, quorum bool) error {
+	for consumer, topic := range queues {
 		s, err := newSubscriber(url, consumer, 1, quorum, nil)
 		if err != nil {
 			return err
@@ -50,7 +54,7 @@ func declareQueues(url, topics string, quorum bool) error {
 }
 
 // waiting counts the ready messages in the queues. It excludes unacknowledged deliveries.
-func waiting(url, topics string) (n int, err error) {
+func waiting(url string, queues map[string]string) (n int, err error) {
 	connection, err := amqp091.Dial(url)
 	if err != nil {
 		return 0, err
@@ -60,7 +64,7 @@ func waiting(url, topics string) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	for consumer, topic := range queues(topics) {
+	for consumer, topic := range queues {
 		queue, err := channel.QueueDeclarePassive(amqp.GenerateQueueNameTopicNameWithSuffix(consumer)(topic), true, false, false, false, nil)
 		if err != nil {
 			return 0, err
@@ -71,12 +75,12 @@ func waiting(url, topics string) (n int, err error) {
 }
 
 // observe calls see for every order that the broker receives, in arrival sequence.
-func observe(ctx context.Context, url, topics string, see func(id string)) (done func() error, err error) {
+func observe(ctx context.Context, url, topic string, see func(id string)) (done func() error, err error) {
 	s, err := newSubscriber(url, observer, 1, false, nil)
 	if err != nil {
 		return nil, err
 	}
-	messages, err := s.Subscribe(ctx, queues(topics)[observer])
+	messages, err := s.Subscribe(ctx, topic)
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}

@@ -4,12 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"strings"
 )
 
 // consumers must each have exactly one effect per order. The first publication of an order counts as the observer's
 // effect, so the same checks cover the broker.
-var consumers = []string{billing, ledger, mailing, shipping, tracking, observer}
+var consumers = []string{billing, ledger, mailing, shipping, tracking, observer, labeling, payout}
 
 const (
 	effectDoubled   = "effect doubled"
@@ -25,11 +26,12 @@ type check struct {
 }
 
 // checks returns the checks of a run on RabbitMQ.
-func checks(e engine) []check {
+func checks(e engine, rolling bool) []check {
+	all := slices.DeleteFunc(slices.Clone(consumers), func(name string) bool { return rolling && (name == labeling || name == payout) })
 	// The observer shows that the first copies of a key's orders reach the queues in the order
 	// of their numbers. Later copies are duplicates, which have no effect.
-	parcels := check{effectsInverted, true, inversions(fmt.Sprintf(`"key", floor(n / %d)`, ordersPerParcel), tracking)}
-	return append(commonChecks(e, consumers, []string{shipping, observer}), parcels)
+	parcels := check{effectsInverted, true, inversions(fmt.Sprintf(`"key", floor(n / %d)`, ordersPerParcel), tracking, payout)}
+	return slices.Concat(commonChecks(e, all, []string{shipping, observer}), []check{parcels}, slotChecks())
 }
 
 // commonChecks requires one effect per order from all consumers, and the order of each key from the ordered ones.

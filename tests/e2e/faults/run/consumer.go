@@ -25,6 +25,10 @@ const (
 	mailing  = "mailing"  // handles billing's replies
 	shipping = "shipping" // handles messages from the durable inbox, in order per key
 	tracking = "tracking" // handles ordering keys in parallel, as the single active consumer of its queue
+	labeling = "labeling" // handles messages from the durable inbox in leased mode, and publishes
+	printing = "printing" // handles labeling's output
+	intake   = "intake"   // receives orders like tracking, and stores them for payout
+	payout   = "payout"   // is throttled, and handles messages in order per key
 	observer = "observer" // only records published orders; see observe
 )
 
@@ -32,6 +36,10 @@ const (
 	lease    = 2 * time.Second // short, so that faults outlast it
 	inFlight = 8
 )
+
+// persistentRetry sends every handler failure to the inbox. The attempt limit is high, because the checks count a dead
+// message as lost.
+var persistentRetry = router.Retry{Tries: 1, Pauses: []time.Duration{50 * time.Millisecond}, MaxAttempts: 1000}
 
 // forward publishes the messages that the other processes write to the outbox.
 func forward(ctx context.Context, s *stack, ready func()) error {
@@ -67,18 +75,19 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	}
 	r.AddMiddleware(s.observed)
 	subscribers := map[string]message.Subscriber{}
-	brokers := []string{billing, ledger, mailing, tracking}
+	topics := s.queues()
+	delete(topics, observer)
 	share := 1 // messages per transaction; only the first process shares transactions
 	if s.Name == consumer+"-1" {
 		share = inFlight
 	}
 	began := atomic.Int64{}
-	for _, consumer := range brokers {
+	for consumer := range topics {
 		window := inFlight
 		if consumer == ledger || share > 1 {
 			window *= 8 // a larger prefetch count allows larger batches
 		}
-		if consumer == tracking && s.Quorum {
+		if singleActive(consumer) && s.Quorum {
 			window = 2 * inFlight // a quorum queue keeps the order only if all replicas have the same prefetch count
 		}
 		subscriber, err := newSubscriber(s.AMQPURL, consumer, window, s.Quorum, s.logger)
@@ -86,7 +95,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 			return err
 		}
 		subscribers[consumer] = subscribing{subscriber, func() {
-			if began.Add(1) == int64(len(brokers)) {
+			if began.Add(1) == int64(len(topics)) {
 				ready()
 			}
 		}}
@@ -94,7 +103,6 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	if subscribers[shipping], err = inboxstore.NewSubscriber(s.inbox, accepted); err != nil {
 		return err
 	}
-	topics := queues(s.Topics)
 	for _, consumer := range []string{billing, mailing, shipping} {
 		subscribers[consumer] = router.Configure(subscribers[consumer], router.SubscriberConfig{Batch: share})
 	}
@@ -102,6 +110,12 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	r.AddConsumerHandler(mailing, topics[mailing], subscribers[mailing], s.handler(mailing))
 	r.AddConsumerHandler(shipping, shipping, subscribers[shipping], s.handler(shipping))
 	r.AddConsumerHandler(tracking, topics[tracking], router.Configure(subscribers[tracking], s.trackingConfig(share)), s.handler(tracking))
+	if !s.Rolling {
+		err := errors.Join(s.addLabeling(r, accepted, subscribers[printing], share), s.addPayout(r, accepted, subscribers[intake], share))
+		if err != nil {
+			return err
+		}
+	}
 	if s.byHand != nil {
 		return s.runByHand(ctx, r, subscribers[billing])
 	}
@@ -116,13 +130,13 @@ func (s *stack) runByHand(ctx context.Context, others *router.Router, subscriber
 		return err
 	}
 	r.AddMiddleware(s.observed)
-	r.AddNoPublisherHandler(billing, queues(s.Topics)[billing], subscriber, s.byHand(s.inbox, billing, func(ctx context.Context, msg *message.Message) error {
+	r.AddNoPublisherHandler(billing, s.queues()[billing], subscriber, s.byHand(s.inbox, billing, func(ctx context.Context, msg *message.Message) error {
 		msg.SetContext(ctx)
 		answers, err := s.bill(msg)
 		if err != nil {
 			return err
 		}
-		return s.outbox.Publisher().Publish(queues(s.Topics)[mailing], answers...)
+		return s.outbox.Publisher().Publish(s.queues()[mailing], answers...)
 	}))
 	// If a fault makes the other router fail at startup, the process must end so that it is restarted.
 	ctx, cancel := context.WithCancel(ctx)

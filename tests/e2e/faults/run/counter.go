@@ -44,7 +44,7 @@ func (c *counter) String() string {
 // count adds the totals of orders and messages to c.
 func (s *site) count(ctx context.Context, c *counter) error {
 	var orders, effects int
-	err := s.db.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM orders), (SELECT count(*) FROM effects WHERE consumer <> '`+observer+`')`).Scan(&orders, &effects)
+	err := s.db.QueryRowContext(ctx, `SELECT (SELECT count(*) FROM orders), (SELECT count(*) FROM effects WHERE consumer NOT IN `+list([]string{observer, payoutEnd})+`)`).Scan(&orders, &effects)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -49,7 +50,7 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 			effect(billing, "one")
 			effect(mailing, "never")
 
-			found, err := violations(t.Context(), db, checks(e), true)
+			found, err := violations(t.Context(), db, checks(e, false), true)
 			require.NoError(t, err)
 			h, err := openHistory(filepath.Join(t.TempDir(), "history.tsv"), "-")
 			require.NoError(t, err)
@@ -61,8 +62,22 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 			}
 			require.ElementsMatch(t, []string{
 				"effect doubled billing one", "effect without a commit mailing never", "effects out of order shipping one", "effects out of order observer one",
-				"effects out of order tracking one",
+				"effects out of order tracking one", "effects out of order payout one",
 			}, kinds)
+
+			effect(payoutEnd, "one") // two runs of the tenant p remain
+			for n, tenant := range []string{"q", "p", "p", "p", "q"} {
+				id := tenant + strconv.Itoa(n)
+				_, err = db.Exec(e.sql(e.insertOrder), tenant, n, id, tenant)
+				require.NoError(t, err)
+				effect(payout, id)
+			}
+			found, err = violations(t.Context(), db, slotChecks(), false)
+			require.NoError(t, err)
+			require.Equal(t, []violation{
+				{what: "total limit exceeded", consumer: payout, id: "q4", details: "7 running"},
+				{what: "tenant limit exceeded", consumer: payout, id: "p3", details: "5 running"},
+			}, found)
 
 			_, err = db.Exec(`UPDATE disk SET is_full = true`)
 			require.NoError(t, err)

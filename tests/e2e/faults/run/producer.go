@@ -80,7 +80,7 @@ func (s *stack) next(ctx context.Context, key string, n *int) error {
 
 var errChangedMind = errors.New("the customer has changed their mind")
 
-// place stores an order and, in the same transaction, enqueues it in the outbox and in shipping's inbox. It does
+// place stores an order and, in the same transaction, enqueues it in the outbox and in the durable inbox. It does
 // nothing if the order exists, so a commit with an unknown outcome can be retried.
 func (s *stack) place(ctx context.Context, publisher message.Publisher, key string, n int) error {
 	return s.work.Do(ctx, func(ctx context.Context) error {
@@ -101,12 +101,16 @@ func (s *stack) place(ctx context.Context, publisher message.Publisher, key stri
 			return err
 		}
 		e := outboxstore.Envelope{Message: message.NewMessage(o.ID, payload), OrderingKey: key, OccurredAt: time.Now().Add(s.Clock)}
-		if _, err := s.inbox.Accept(ctx, inboxstore.Envelope{Consumer: shipping, Envelope: e}); err != nil {
+		accepted := []inboxstore.Envelope{{Consumer: shipping, Envelope: e}}
+		if !s.Rolling {
+			accepted = append(accepted, inboxstore.Envelope{Consumer: labeling, Envelope: outboxstore.Envelope{Message: e.Message}})
+		}
+		if _, err := s.inbox.Accept(ctx, accepted...); err != nil {
 			return err
 		}
 		msg := message.NewMessageWithContext(ctx, o.ID, payload)
 		outboxstore.SetDetails(msg, e)
-		if err := publisher.Publish(queues(s.Topics)[billing], msg); err != nil {
+		if err := publisher.Publish(s.queues()[billing], msg); err != nil {
 			return err
 		}
 		if rand.IntN(20) == 0 {

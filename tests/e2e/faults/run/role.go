@@ -29,7 +29,8 @@ type assignment struct {
 	Pool                                        int           // maximum number of database connections
 	Clock                                       time.Duration // clock skew
 	Database                                    string        // key of engines; empty means Postgres
-	Quorum                                      bool          // the queue of the consumer tracking is a quorum queue
+	Quorum                                      bool          // the queues with a single active consumer are quorum queues
+	Rolling                                     bool          // omits labeling and payout, which earlier programs and schemas do not support
 	Kafka                                       kafkaAssignment
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
 // site is the environment of a trial: a separate database and queues, on two servers that the trial may break.
@@ -69,16 +70,21 @@ func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
 		return s, err
 	}
 	common.History, common.Topics = s.history.file.Name(), s.topics
-	s.checks = checks(s.engine)
-	s.waiting = func(context.Context) (int, error) { return waiting(t.rabbitmq.URL, s.topics) }
-	if err := declareQueues(t.rabbitmq.URL, s.topics, common.Quorum); err != nil {
+	s.checks = checks(s.engine, common.Rolling)
+	if !common.Rolling {
+		if err := migrate.Throttle(ctx, s.db, s.dialect); err != nil {
+			return s, err
+		}
+	}
+	s.waiting = func(context.Context) (int, error) { return waiting(t.rabbitmq.URL, common.queues()) }
+	if err := declareQueues(t.rabbitmq.URL, common.queues(), common.Quorum); err != nil {
 		return s, err
 	}
 	// RabbitMQ confirms new queues before writing them to disk. Flush its log, so that they survive a crash.
 	if _, err := t.rabbitmq.Ctl(ctx, "eval", "mnesia:sync_log()."); err != nil {
 		return s, err
 	}
-	done, err := observe(context.WithoutCancel(ctx), t.rabbitmq.URL, s.topics, s.see)
+	done, err := observe(context.WithoutCancel(ctx), t.rabbitmq.URL, common.queues()[observer], s.see)
 	if err != nil {
 		return s, err
 	}

@@ -48,8 +48,9 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 func (v *violation) choose(story, faults []event) {
 	byTime := func(a, b event) int { return a.at.Compare(b.at) }
 	slices.SortFunc(story, byTime)
+	partner := map[string]string{labeling: printing, payout: intake}[v.consumer]
 	for _, e := range story {
-		if e.subject == "" || e.subject == v.consumer || !slices.Contains(consumers, v.consumer) || v.consumer == observer {
+		if e.subject == "" || e.subject == v.consumer || e.subject == partner || !slices.Contains(consumers, v.consumer) || v.consumer == observer {
 			v.story = append(v.story, e)
 		}
 	}

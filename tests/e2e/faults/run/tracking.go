@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -25,7 +24,10 @@ func parcelOf(msg *message.Message) string {
 	return fmt.Sprintf("%s/%d", key, n/ordersPerParcel)
 }
 
-// trackingArguments returns the queue arguments of the consumer tracking.
+// singleActive reports whether a consumer's queue delivers to one process at a time.
+func singleActive(consumer string) bool { return consumer == tracking || consumer == intake }
+
+// trackingArguments returns the arguments of a queue with a single active consumer.
 func trackingArguments(quorum bool) amqp091.Table {
 	arguments := amqp091.Table{"x-single-active-consumer": true}
 	if quorum {
@@ -35,12 +37,9 @@ func trackingArguments(quorum bool) amqp091.Table {
 }
 
 // trackingConfig sends every handler failure to the retry queue, so that later messages of the key
-// must wait behind it. The attempt limit is high, because the checks count a dead message as lost.
+// must wait behind it.
 func (s *stack) trackingConfig(batch int) router.SubscriberConfig {
-	cfg := router.SubscriberConfig{
-		Batch: batch,
-		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{50 * time.Millisecond}, MaxAttempts: 1000},
-	}
+	cfg := router.SubscriberConfig{Batch: batch, Retry: persistentRetry}
 	if !s.noOrderingKey {
 		cfg.OrderingKey = parcelOf
 	}

@@ -62,7 +62,7 @@ func (t trial) run(ctx context.Context) int {
 func (t trial) try(ctx context.Context, count *counter) (found []violation, err error) {
 	clock := time.Duration(t.random(0).Int64N(int64(48*time.Hour))) - 24*time.Hour
 	_, _ = fmt.Fprintf(t.out, "faults: seed %d, %s, the clock of %s-2 is wrong by %s\n", t.seed, t.lasts, producer, clock.Round(time.Minute))
-	place, err := newSite(ctx, t, assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0})
+	place, err := newSite(ctx, t, assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0, Rolling: t.before != ""})
 	defer func() { err = errors.Join(err, place.leave()) }()
 	if err != nil {
 		return nil, err

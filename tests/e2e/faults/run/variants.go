@@ -24,10 +24,14 @@ type variant struct {
 	publishes bool
 	// noReceipt lets a process mark an accepted message as handled after losing its lease to another process.
 	noReceipt bool
-	// noOrderingKey lets the consumer tracking, or the Kafka consumers, handle the messages of a key in parallel.
+	// noOrderingKey lets tracking and intake, or the Kafka consumers, handle the messages of a key in parallel.
 	noOrderingKey bool
 	// forgetsRetries acks a failed message without storing it.
 	forgetsRetries bool
+	// unfenced lets labeling commit its output after another process has finished the message.
+	unfenced bool
+	// unthrottled makes the first consumer process handle payout without the throttle.
+	unthrottled bool
 }
 
 const (
@@ -38,6 +42,8 @@ const (
 	completedWithout = "completed-without-receipt"
 	unordered        = "no-ordering-key"
 	forgottenRetry   = "forgotten-retry"
+	staleOutput      = "output-after-takeover"
+	noThrottle       = "unthrottled-replica"
 )
 
 // variants are the negative controls, by the name that -broken takes.
@@ -50,6 +56,8 @@ var variants = map[string]variant{
 	completedWithout: {noReceipt: true},
 	unordered:        {noOrderingKey: true},
 	forgottenRetry:   {forgetsRetries: true},
+	staleOutput:      {unfenced: true},
+	noThrottle:       {unthrottled: true},
 }
 
 // kafkaVariants are the variants that also apply to Kafka.
@@ -64,6 +72,9 @@ func (s *stack) newRouter(cfg router.Config) (*router.Router, error) {
 	}
 	if s.forgetsRetries {
 		cfg.Inbox = mistakes.Forgetful{Store: s.inbox}
+	}
+	if s.unfenced {
+		cfg.Inbox = mistakes.Unfenced{Store: s.inbox, Consumer: labeling}
 	}
 	return router.New(cfg, s.logger)
 }
