@@ -24,11 +24,7 @@ var faultKinds = []faultKind{
 		return h.hurt(ctx, 0, func(m *member) { m.signal(syscall.SIGKILL) }, func(*member) {})
 	}},
 	{name: "processes frozen (SIGSTOP, SIGCONT)", do: func(ctx context.Context, h *hand) error {
-		return h.hurt(ctx, 3*lease, freeze, thaw)
-	}},
-	{name: "consumers frozen beyond their leases", do: func(ctx context.Context, h *hand) error { // other faults rarely cause a takeover
-		m := h.of([]string{consumer})[h.IntN(perRole)]
-		return h.hurtMember(ctx, m, 2*lease, freeze, thaw)
+		return h.hurt(ctx, 3*lease, func(m *member) { m.signal(syscall.SIGSTOP) }, func(m *member) { m.signal(syscall.SIGCONT) })
 	}},
 	{name: "connections cut", do: func(ctx context.Context, h *hand) error {
 		return h.disturb(ctx, 2*lease, (*proxy.Proxy).Cut, func(p *proxy.Proxy) { _ = p.Restore() })
@@ -88,9 +84,6 @@ var faultKinds = []faultKind{
 	}},
 }
 
-func freeze(m *member) { m.signal(syscall.SIGSTOP) }
-func thaw(m *member)   { m.signal(syscall.SIGCONT) }
-
 // hand injects faults sequentially. A trial runs two hands, so that faults overlap.
 type hand struct {
 	*site
@@ -147,10 +140,7 @@ func pause(ctx context.Context, d time.Duration) {
 
 // hurt applies a fault to a random process for a random duration.
 func (h *hand) hurt(ctx context.Context, most time.Duration, begin, end func(*member)) error {
-	return h.hurtMember(ctx, h.members[h.IntN(len(h.members))], h.draw(most), begin, end)
-}
-
-func (h *hand) hurtMember(ctx context.Context, m *member, lasts time.Duration, begin, end func(*member)) error {
+	m, lasts := h.members[h.IntN(len(h.members))], h.draw(most)
 	m.target.Lock()
 	defer m.target.Unlock()
 	h.note(m.given.Name, "begins")

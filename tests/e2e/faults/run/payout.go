@@ -48,7 +48,11 @@ func (s *stack) addPayout(r *router.Router, accepted inboxstore.SubscriberConfig
 		if err := s.effect(msg.Context(), payout, msg); err != nil {
 			return err
 		}
-		time.Sleep(rand.N(20 * time.Millisecond)) // so that runs overlap
+		work := rand.N(20 * time.Millisecond)
+		if strings.HasSuffix(parcelOf(msg), "/0") { // the first parcels are slow, so that even a short run fills the slots
+			work = 500 * time.Millisecond
+		}
+		time.Sleep(work)
 		return s.handler(payoutEnd)(msg)
 	})
 	return nil

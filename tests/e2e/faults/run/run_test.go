@@ -33,9 +33,8 @@ func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {
 	}{
 		{"", 20 * time.Second, statusOK, "0 violations"},
 		{recordedBefore, 5 * time.Second, statusViolation, "VIOLATION: effect lost: " + billing},
-		// These runs end at their first violation.
-		{staleOutput, patience, statusViolation, "VIOLATION: effect doubled: " + labeling},
-		{noThrottle, patience, statusViolation, "limit exceeded: " + payout},
+		{staleOutput, 5 * time.Second, statusViolation, "VIOLATION: effect doubled: " + labeling},
+		{noThrottle, 5 * time.Second, statusViolation, "limit exceeded: " + payout},
 	} {
 		t.Run("broken="+test.broken, func(t *testing.T) {
 			var out bytes.Buffer

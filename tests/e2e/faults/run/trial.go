@@ -104,6 +104,10 @@ const enough = 300
 // disturb injects faults for t.lasts and then until there are enough orders, because processes start slowly on a busy
 // machine. It returns early if it finds a violation.
 func (t trial) disturb(ctx context.Context, place *site, count *counter) (found []violation, err error) {
+	if err := place.takeOver(ctx); err != nil {
+		return nil, errors.Join(err, ctx.Err())
+	}
+	count.add(takeovers, 1)
 	timed, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group errgroup.Group
