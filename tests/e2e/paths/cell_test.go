@@ -143,7 +143,7 @@ func (c *cell) await(what string, done func() bool) {
 	c.t.Helper()
 	for began, delay := time.Now(), 2*time.Millisecond; !done(); delay = min(2*delay, 50*time.Millisecond) {
 		if time.Since(began) > patience {
-			c.t.Fatalf("timed out waiting for %s; states: %s", what, c.states())
+			c.t.Fatalf("timed out waiting for %s", what)
 		}
 		time.Sleep(delay)
 	}
@@ -171,7 +171,9 @@ func (c *cell) timestamp(d time.Duration) string {
 }
 
 func (c *cell) query(statement string) (column []string) {
-	require.NoError(c.t, sqlx.NewDb(c.db.DB, c.db.Engine).Select(&column, statement))
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	require.NoError(c.t, sqlx.NewDb(c.db.DB, c.db.Engine).SelectContext(ctx, &column, statement), "a hung handler may hold the only connection")
 	return column
 }
 
