@@ -53,7 +53,6 @@ var deadScenarios = []scenario{
 				c.see("%s from %s [%s]", letter.Payload, letter.Metadata.Get(builtin.PoisonedTopicKey), c.states())
 				c.send(letter)
 			}
-			c.replayAll()
 		},
 		want: once("a a", "100 from payments []").but(outcome{letters: "a"}),
 	},

@@ -9,8 +9,12 @@ var duplicateScenarios = []scenario{
 	},
 	{
 		name: "B11 copy of a waiting message", needs: storedMessage,
-		waiting: func(c *cell) { c.accept(c.a); c.settle(); c.broker.publish(c.a); c.settle() },
-		want:    once("a"),
+		waiting: func(c *cell) {
+			c.providerDown.Store(true) // a copy that runs must not finish the message
+			defer c.providerDown.Store(false)
+			c.sendBothWays(c.a)
+		},
+		want: once("a"),
 	},
 	{
 		name: "A2 twin of a waiting message", needs: storedMessage, given: ordered,
@@ -52,8 +56,8 @@ var duplicateScenarios = []scenario{
 	},
 	{
 		name: "A4 B7 copy of a dead message", handler: []action{decline},
-		then: func(c *cell) { c.send(c.a); c.replayAll() },
-		want: once("a a").but(outcome{hooks: "a"}),
+		then: func(c *cell) { c.send(c.a); c.seeStates(); c.replayAll() },
+		want: once("a a", "a processed").but(outcome{hooks: "a"}),
 	},
 	{
 		name: "A2 B7 twin of a dead message", handler: []action{decline},

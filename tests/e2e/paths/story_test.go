@@ -89,15 +89,18 @@ func (c *cell) sendFailing(messages ...*message.Message) {
 	c.providerDown.Store(false)
 }
 
-// resend sends the duplicates of "a" by ID and by key, through the broker and through Accept.
-func (c *cell) resend() {
-	for _, msg := range []*message.Message{with(c.payment("a"), "key", ""), c.a, c.twin()} {
+// sendBothWays sends each message through the broker, and then through Accept.
+func (c *cell) sendBothWays(messages ...*message.Message) {
+	for _, msg := range messages {
 		c.broker.publish(msg)
 		c.settle()
 		c.accept(msg)
 		c.settle()
 	}
 }
+
+// resend sends duplicates of "a" that match its ID, its key, or both.
+func (c *cell) resend() { c.sendBothWays(with(c.payment("a"), "key", ""), c.a, c.twin()) }
 
 // meanwhile runs fn beside a stalled handler. fn may need the locks of the handler's transaction, so such a handler
 // proceeds after a moment.
