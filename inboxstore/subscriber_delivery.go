@@ -355,7 +355,7 @@ func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
 		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == state })
 	}
 	switch {
-	case is(inbox.StateHandled) && c.isAcked(): // a middleware's early ack has completed the row
+	case (c.retry || is(inbox.StateHandled)) && c.isAcked(): // a middleware's early ack has deleted or completed the row
 		return inbox.Fresh, nil
 	case is(inbox.StateHandled), is(inbox.StateCanceled):
 		c.settle(true)

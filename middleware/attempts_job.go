@@ -139,22 +139,6 @@ func (j *job) hasPassed() bool {
 	return j.isKnown(ctx, key)
 }
 
-// holdsRow reports whether the store confirms the lease on a stored message. It is true for a broker's delivery.
-func (j *job) holdsRow() bool {
-	stored := j.record.Delivery.Stored
-	if stored == nil {
-		return true
-	}
-	claim, ok := stored.Claim.(delivery.Starter)
-	if !ok {
-		return true
-	}
-	ctx, cancel := j.storeContext(j.record)
-	defer cancel()
-	outcome, err := claim.Start(ctx)
-	return err == nil && outcome == inbox.Fresh
-}
-
 // isRejectedDuplicate reports whether a duplicate has failed in the application's middlewares. Other strategies
 // would run those middlewares again to find out.
 func (j *job) isRejectedDuplicate() bool {

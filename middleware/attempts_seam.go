@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -130,14 +131,18 @@ func (s *seam) countedIDs(queued bool) []string { return rewriting.CountedIDs(s.
 // MayDeadLetter implements [pipeline.Attempts].
 func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	e := executorOf(msg)
-	switch {
-	case e == nil, !e.seam.isWhole():
+	if e == nil {
 		return true
-	case e.record.Delivery.Result().PassedInside:
-		// The lookup does not find the row of an accepted message, which a run that has passed has finished.
-		return e.record.Key.Claim == nil && !e.hasPassed()
 	}
-	return e.holdsRow() && !e.isRejectedDuplicate()
+	d := e.record.Delivery
+	if d.Result().PassedInside {
+		// The lookup does not find the row of an accepted message, which a run that has passed has finished.
+		return !e.seam.isWhole() || e.record.Key.Claim == nil && !e.hasPassed()
+	}
+	if d.Stored != nil && isLost(context.WithoutCancel(e.ctx), d.Stored.Claim, releaseTimeout) {
+		return false
+	}
+	return !e.seam.isWhole() || !e.isRejectedDuplicate()
 }
 
 // NextPart implements [pipeline.Attempts].

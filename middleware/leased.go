@@ -170,7 +170,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		}
 		asDelivered.Restore(msg)
 		// Without the lease, a failure or panic must not dead-letter a message that another delivery now handles.
-		if lost := h.release(ctx); !inbox.Transient(err) && (lost || h.hasLostClaim(ctx)) {
+		if lost := h.release(ctx); !inbox.Transient(err) && (lost || isLost(context.WithoutCancel(ctx), h.key.Claim, h.d)) {
 			if p := recover(); p != nil {
 				err = middleware.RecoveredPanicError{V: p, Stacktrace: string(debug.Stack())}
 			}

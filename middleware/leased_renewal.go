@@ -71,7 +71,7 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 			case <-notRenewed:
 			}
 			// After an error, the next renewal causes another check.
-			if h.hasLostClaim(ctx) && ctx.Err() == nil {
+			if isLost(ctx, h.key.Claim, h.d) && ctx.Err() == nil {
 				lose(inbox.ErrLeaseLost)
 				return
 			}
@@ -104,7 +104,7 @@ func (h *hold) isBusy(ctx context.Context, err error) bool {
 }
 
 const (
-	releaseTimeout = 5 * time.Second        // limits one try to release a lease
+	releaseTimeout = 5 * time.Second        // limits one try to release or check a lease
 	releaseRetry   = 100 * time.Millisecond // the delay before a retry
 )
 
@@ -137,11 +137,16 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 	return !held && errors.Is(err, inbox.ErrLeaseLost)
 }
 
-// hasLostClaim reports whether the store shows that the inbox subscriber's lease is lost.
-func (h *hold) hasLostClaim(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.d), releaseTimeout)
+// isLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
+// For d, see [connpool.ForLease].
+func isLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
+	starter, ok := claim.(delivery.Starter)
+	if !ok {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, d), releaseTimeout)
 	defer cancel()
-	outcome, err := h.start(ctx)
+	outcome, err := starter.Start(ctx)
 	return err == nil && outcome != inbox.Fresh
 }
 

@@ -71,6 +71,7 @@ func visitIn(ctx context.Context) *visit {
 
 // A rendezvous delays the next delivery of "a" or its neighbor until the other arrives, so that they can share a transaction.
 type rendezvous struct {
+	timeout time.Duration
 	arrived atomic.Int32
 	both    chan struct{}
 }
@@ -82,7 +83,7 @@ func (r *rendezvous) before(next message.HandlerFunc) message.HandlerFunc {
 		}
 		select {
 		case <-r.both:
-		case <-time.After(moment): // the other message may be canceled
+		case <-time.After(r.timeout): // the other message may be canceled
 		}
 		return next(msg)
 	}

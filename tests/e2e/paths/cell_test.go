@@ -35,8 +35,9 @@ type cell struct {
 	db       *harness.Database
 	log      *testlog.Logger
 	a        *message.Message
-	ids      []string // the messages of the story
-	extras   []string // the messages that the path or mode adds
+	ids      []string      // the messages of the story
+	extras   []string      // the messages that the path or mode adds
+	slack    time.Duration // how long a message waits for its neighbor
 	paused   bool
 	// shortTimeouts is set if timeouts are so short that any delivery can exceed them on a busy machine. Runs are then not compared.
 	shortTimeouts  bool
@@ -45,8 +46,8 @@ type cell struct {
 	unreliable     bool   // the story freezes or breaks a link
 }
 
-func newCell(t *testing.T, at coordinates, db *harness.Database) *cell {
-	c := &cell{coordinates: at, db: db, log: testlog.New(), application: &application{
+func newCell(t *testing.T, at coordinates, db *harness.Database, slack time.Duration) *cell {
+	c := &cell{coordinates: at, db: db, slack: slack, log: testlog.New(), application: &application{
 		t: t, broker: &broker{}, subscriber: at.mode.config, actions: map[string][]action{"a": at.scenario.handler},
 		stalled: make(chan struct{}, 1), proceed: make(chan struct{}), evidence: evidence{transactions: map[string][]*sql.Tx{}},
 	}}
@@ -93,7 +94,7 @@ func (c *cell) run() bool {
 
 	c.mu.Lock()
 	if c.evidence.fromBroker = nil; c.mode.shares() {
-		c.rendezvous = &rendezvous{both: make(chan struct{})}
+		c.rendezvous = &rendezvous{timeout: c.slack, both: make(chan struct{})}
 	}
 	clear(c.evidence.transactions)
 	c.mu.Unlock()

@@ -1,8 +1,6 @@
 package paths_test
 
 import (
-	"time"
-
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -30,15 +28,14 @@ var paths = []path{
 	},
 	{
 		name: "retried", waits: "retrying", state: inbox.StateWaiting, attempts: 1,
-		enter: func(c *cell, messages ...*message.Message) {
-			c.start()
-			c.sendFailing(messages...)
-			if c.mode.batch != nil { // a process does not batch a message that it has seen fail
+		enter: func(c *cell, messages ...*message.Message) { c.start(); c.sendFailing(messages...) },
+		release: func(c *cell, messages ...*message.Message) {
+			if c.mode.batch { // a process does not batch a message that it has seen fail
 				c.stop()
 				c.start()
 			}
+			c.retryNow(message.Messages(messages).IDs()...)
 		},
-		release: func(c *cell, messages ...*message.Message) { c.retryNow(message.Messages(messages).IDs()...) },
 	},
 	{
 		name: "paused", waits: "paused", state: inbox.StateWaiting,
@@ -87,15 +84,15 @@ func resume(c *cell, _ ...*message.Message) { c.resume() }
 type mode struct {
 	name   string
 	config router.SubscriberConfig
-	batch  *router.BatchConfig
+	batch  bool
 }
 
 var modes = []mode{
 	{name: "transactional"},
 	{name: "shared", config: router.SubscriberConfig{Batch: 10}},
-	{name: "batch", batch: &router.BatchConfig{MaxMessages: 2, Wait: 5 * time.Millisecond, PublishTopic: returned}},
+	{name: "batch", batch: true},
 	{name: "leased", config: router.SubscriberConfig{Mode: router.Leased}},
 }
 
 func (m mode) leased() bool { return m.config.Mode == router.Leased }
-func (m mode) shares() bool { return m.config.Batch > 1 || m.batch != nil }
+func (m mode) shares() bool { return m.config.Batch > 1 || m.batch }

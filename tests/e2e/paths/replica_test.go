@@ -71,8 +71,8 @@ func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
 		require.NoError(c.t, err)
 		subscriber = router.Configure(throttled, c.mode.config)
 	}
-	if c.mode.batch != nil {
-		return r.AddBatchHandler(consumer, topic, subscriber, *c.mode.batch, c.handleBatch)
+	if c.mode.batch {
+		return r.AddBatchHandler(consumer, topic, subscriber, router.BatchConfig{MaxMessages: 2, Wait: c.slack / 20, PublishTopic: returned}, c.handleBatch)
 	}
 	return r.AddHandler(consumer, topic, subscriber, returned, nil, c.handle)
 }

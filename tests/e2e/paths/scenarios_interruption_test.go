@@ -7,8 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
+	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -81,7 +84,7 @@ var interruptionScenarios = []scenario{
 		want:    once("a a").but(outcome{effects: "a a"}),
 	},
 	{
-		name: "A15 error after a takeover", needs: noTransaction, given: all(unreliable, deadLetterTopic), handler: []action{stallThen(fail)},
+		name: "A15 error after a takeover", needs: noTransaction, given: all(unreliable, poisonQueueWithTimeout),
 		running: (*cell).takeOver,
 		want:    once("a a"),
 	},
@@ -106,6 +109,21 @@ var interruptionScenarios = []scenario{
 }
 
 func unreliable(c *cell) { c.unreliable = true }
+
+// poisonQueueWithTimeout adds Watermill's poison queue, and a timeout that expires while the handler stalls.
+func poisonQueueWithTimeout(c *cell) {
+	poison, err := builtin.PoisonQueueWithFilter(&c.letters, "dead", middleware.ShouldDeadLetter)
+	require.NoError(c.t, err)
+	c.around = append(c.around, func(next message.HandlerFunc) message.HandlerFunc {
+		return poison(func(msg *message.Message) ([]*message.Message, error) {
+			ctx, expire := context.WithCancel(msg.Context())
+			defer expire()
+			msg.SetContext(ctx)
+			c.script("a", stallThen(func(*call) error { expire(); return errUnavailable }))
+			return next(msg)
+		})
+	})
+}
 
 func quickShutdown(c *cell) { c.unreliable, c.config.CloseTimeout = true, moment }
 

@@ -141,10 +141,11 @@ func (at coordinates) check(t *testing.T, engine string) {
 		require.NoError(t, migrate.Throttle(t.Context(), db.DB, db.Dialect))
 		db.Migrate(t)
 	}
-	for range 100 {
-		if newCell(t, at, db).run() {
+	for repetition := range 100 {
+		if newCell(t, at, db, moment<<min(repetition, 4)).run() {
 			return
 		}
+		t.Log("no shared transaction; repeating")
 		require.NoError(t, db.Clear())
 	}
 	t.Fatal("the message never shared a transaction")
