@@ -17,16 +17,19 @@ import (
 
 // While a lease is valid, other callers get InFlight and the lease's remaining time.
 func leaseIsTakenOnce(t *testing.T, b *leasedBench) {
-	b.took(t, plainKey("a"), minute)
+	held := b.took(t, plainKey("a"), minute)
 	outcome, lease := b.take(t, plainKey("a"), minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	assert.Greater(t, lease.Left, minute/2)
 	assert.LessOrEqual(t, lease.Left, minute)
 	assert.Empty(t, lease.Receipt)
-	b.took(t, plainKey("b"), minute)
-	other := plainKey("a")
-	other.Consumer = "another"
-	b.took(t, other, minute)
+	for _, other := range []inbox.Key{plainKey("b"), {Consumer: "another", MessageID: "a"}} {
+		b.took(t, other, minute)
+		require.ErrorIs(t, b.renew(other, held, minute), inbox.ErrLeaseLost, "the token belongs to another message")
+		require.ErrorIs(t, b.release(other, held), inbox.ErrLeaseLost)
+		require.ErrorIs(t, b.complete(other, held), inbox.ErrLeaseLost)
+	}
+	require.NoError(t, b.complete(plainKey("a"), held))
 }
 
 func processedIsADuplicate(t *testing.T, b *leasedBench) {
@@ -148,11 +151,24 @@ func leasedBusinessKey(t *testing.T, b *leasedBench) {
 	first, second := plainKey("a"), plainKey("b")
 	first.Tenant, first.IdempotencyKey = "t", "k"
 	second.Tenant, second.IdempotencyKey = "t", "k"
+	unrelated := map[inbox.Key]inbox.Lease{}
+	for _, key := range []inbox.Key{
+		{Consumer: "another", MessageID: "a", Tenant: "t", IdempotencyKey: "k"},
+		{Consumer: "another", MessageID: "b"},
+		{Consumer: consumer, MessageID: "c", Tenant: "another", IdempotencyKey: "k"},
+		{Consumer: consumer, MessageID: "d", Tenant: "t", IdempotencyKey: "another"},
+	} {
+		unrelated[key] = b.took(t, key, shortLease)
+	}
 	stale := b.took(t, first, shortLease)
 	current := b.takeOver(t, second)
+	for key, lease := range unrelated {
+		require.NoError(t, b.renew(key, lease, time.Hour), "the takeover ended the lease of %+v", key)
+	}
 	outcome, found := b.take(t, first, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.Greater(t, found.Left, shortLease)
+	require.LessOrEqual(t, found.Left, minute)
 	require.ErrorIs(t, b.complete(first, stale), inbox.ErrLeaseLost)
 	require.NoError(t, b.complete(second, current))
 	outcome, _ = b.take(t, first, minute)

@@ -250,6 +250,9 @@ func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
 	rows := b.waiting(t, inboxstore.DeadFilter{})
 	require.Len(t, rows, 1)
 	assert.Equal(t, "away after 1", fmt.Sprint(rows[0].LastError, " after ", rows[0].Attempts))
+	changed, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
+	require.NoError(t, err)
+	require.Zero(t, changed.Changed, "the retry is running")
 	b.done(t, msg)
 	closeIt()
 }

@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -91,6 +92,7 @@ func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
 			assert.Equal(t, test.want != "", kept, "%+v", test)
 			lane, err := storeapi.InboxOf(b.postponer()).Lanes.Lane(t.Context(), p, details)
 			require.NoError(t, err)
+			assert.Equal(t, unique(cmp.Or(test.want, test.own)), lane.Key, "%+v", test)
 			assert.Equal(t, !kept, lane.Head == "", "%+v", test)
 			assert.Equal(t, test.own == record && test.want == partition, lane.Merged, "%+v", test)
 			if kept {

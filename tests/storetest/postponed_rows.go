@@ -59,6 +59,9 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	_, err = store.ReadWaiting(t.Context(), 999)
 	require.ErrorIs(t, err, inboxstore.ErrNoRow)
 
+	// An expired lease does not protect a message. The literal is in the past as a date and as microseconds.
+	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET state = 'leased', receipt = 'r', lease_owner = 'crashed', lease_until = '20000101'
+		WHERE message_id IN ('m1', 'elsewhere')`))
 	changed, err := store.GiveUp(t.Context(), row.Seq, 999)
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 2, Changed: 1}, changed)

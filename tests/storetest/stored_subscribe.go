@@ -37,6 +37,11 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	assert.Equal(t, "t", key.Tenant)
 	assert.Equal(t, "k", key.IdempotencyKey)
 	assert.NotContains(t, fmt.Sprintf("%v %+v %#v", key.Claim, key.Claim, msg.Context()), "receipt=", "the receipt is nobody's business")
+	if seer, ok := b.StoredStore.(Seer); ok {
+		seen, err := seer.Seen(t.Context(), key)
+		require.NoError(t, err)
+		assert.False(t, seen, "a claimed message is not a duplicate of itself")
+	}
 	b.done(t, msg)
 	b.requireStored(t, inboxstore.Stored{})
 	assert.Equal(t, no, b.take(t, e)[0].Outcome)
