@@ -55,6 +55,32 @@ func TestB18_TenantsThatCannotStartHideNoOther(t *testing.T) {
 	}
 }
 
+// The tenants x and y come after more tenants than a claim lists.
+func TestB18_SearchUsesTheNewestMessages(t *testing.T) {
+	for name, c := range map[string]struct {
+		due  int
+		want []string
+	}{
+		"few due messages start in turn":   {0, []string{"x0", "y0"}},
+		"blocked tenants take no shortcut": {1, []string{"y0", "x0"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onEachDatabase(t, func(t *testing.T, s *site) {
+				var older, newer []inboxstore.Envelope
+				for i := range 130 {
+					older = append(older, blocked(fixture.ID(i), fixture.ID(i), c.due)...)
+				}
+				for i := range 10 {
+					newer = append(newer, blocked("z"+fixture.ID(i), "z"+fixture.ID(i), 1)...)
+				}
+				s.accept(older, envelopes("x", "", "x", 1), envelopes("y", "", "y", 1), newer)
+				s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
+				require.Equal(t, c.want, s.awaitStarts(2))
+			})
+		})
+	}
+}
+
 func TestB18_BlockedKeysHideNoOtherMessage(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		all := blocked("a", "hot", 500)
@@ -69,7 +95,12 @@ func TestB18_BlockedKeysHideNoOtherMessage(t *testing.T) {
 
 func TestB18_OldestMessageGoesFirstWhateverItsKey(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
-		s.accept(envelopes("a", "z", "z", 2), envelopes("a", "", "keyless", 1), envelopes("a", "b", "b", 1))
+		// The first tenant has only blocked and scheduled messages, which must not use up the claim.
+		waiting := blocked("0", "k", 1)
+		for i := range 20 {
+			waiting = append(waiting, blocked("0", fixture.ID(i), 0)...)
+		}
+		s.accept(waiting, envelopes("a", "z", "z", 2), envelopes("a", "", "keyless", 1), envelopes("a", "b", "b", 1))
 		s.replica(router.Config{}, router.Transactional, oneAtATime, s.record)
 		require.Equal(t, []string{"z0", "z1", "keyless0", "b0"}, s.awaitStarts(4))
 	})
@@ -126,9 +157,10 @@ func TestB18_SearchContinuesWhileTheLimitIsReached(t *testing.T) {
 	for i := range 600 {
 		scheduled = append(scheduled, blocked(fixture.ID(i), fixture.ID(i), 0)...)
 	}
-	s.accept(scheduled, envelopes("z", "", "z", 1), envelopes("a", "", "a", 200))
+	// The search must also pass the running tenant, which is at its own limit.
+	s.accept(scheduled, envelopes("z", "", "z", 1), envelopes(fixture.ID(300), "", "a", 200))
 	handler, release := s.holding()
-	s.replica(router.Config{}, router.Leased, oneAtATime, handler)
+	s.replica(router.Config{}, router.Leased, throttle.Config{Total: oneAtATime.Total, PerTenant: each(oneAtATime.Total)}, handler)
 	s.await(func() bool { return s.count("shop_stored_throttles WHERE last_tenant = '"+fixture.ID(599)+"'") == 1 })
 	release()
 	require.Equal(t, []string{"a0", "z0"}, s.awaitStarts(2)[:2])
