@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -38,6 +39,21 @@ func sqliteWithout(t *testing.T, name string) dialect.Dialect {
 	return d
 }
 
+func commitID(t *testing.T, store *inboxstore.Store, id string) (outcome inbox.Outcome) {
+	t.Helper()
+	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) (err error) {
+		outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id})
+		return err
+	}))
+	return outcome
+}
+
+func buryCopyOf(t *testing.T, store *inboxstore.Store, id string) {
+	t.Helper()
+	details := delivery.Details{UUID: "copy of " + id, Origin: rowformat.Origin{Broker: true, InnerID: id}}
+	require.NoError(t, store.Bury(delivery.WithStoreOptions(t.Context(), details), inbox.Dead{Consumer: "billing", MessageID: details.UUID}))
+}
+
 // A replay of a dead copy would repeat the handler if the purge deleted the inbox row of its message.
 func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 	for name, test := range map[string]struct {
@@ -62,28 +78,39 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 				file.Data = bytes.ReplaceAll(file.Data, []byte("metadata FROM inbox_stored AS u WHERE"), []byte("metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key WHERE"))
 			}
 			store := inboxstore.New(uow.New(uow.SQL(db), d))
-			deliver := func(id string) (outcome inbox.Outcome) {
-				require.NoError(t, store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
-					outcome, err = store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id})
-					return err
-				}))
-				return outcome
-			}
-			details := delivery.Details{UUID: "copy", Origin: rowformat.Origin{Broker: true, InnerID: "protected"}}
-			require.NoError(t, store.Bury(delivery.WithStoreOptions(ctx, details), inbox.Dead{Consumer: "billing", MessageID: "copy"}))
-			require.Equal(t, inbox.Fresh, deliver("protected"))
-			require.Equal(t, inbox.Fresh, deliver("expired"))
+			buryCopyOf(t, store, "protected")
+			require.Equal(t, inbox.Fresh, commitID(t, store, "protected"))
+			require.Equal(t, inbox.Fresh, commitID(t, store, "expired"))
 			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = recorded_at - ?", (2 * time.Hour).Microseconds())
 			require.NoError(t, err)
 
 			_, err = store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 10)
-			require.Equal(t, inbox.Duplicate, deliver("protected"))
+			require.Equal(t, inbox.Duplicate, commitID(t, store, "protected"))
 			if test.needsIndex {
 				require.ErrorContains(t, err, "apply migration 5")
 				return
 			}
 			require.NoError(t, err)
-			require.Equal(t, inbox.Fresh, deliver("expired"))
+			require.Equal(t, inbox.Fresh, commitID(t, store, "expired"))
 		})
 	}
+}
+
+func TestB7_LongPurgeProtectsNewCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, ctx := open(t), t.Context()
+		require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
+		store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
+		for i, id := range []string{"first", "second"} {
+			buryCopyOf(t, store, id)
+			require.Equal(t, inbox.Fresh, commitID(t, store, id))
+			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = ? WHERE message_id = ?", i+1, id)
+			require.NoError(t, err)
+			n, err := store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 1)
+			require.NoError(t, err)
+			require.EqualValues(t, 1, n, "a full chunk continues the series")
+			require.Equal(t, inbox.Duplicate, commitID(t, store, id), id)
+			time.Sleep(2 * time.Minute) // the cache of protected keys expires
+		}
+	})
 }

@@ -55,8 +55,10 @@ func TestA18_SeriesReturnsToTheStartOnlyAtItsEnd(t *testing.T) {
 		require.Equal(t, []int64{0, 3, 4, 0}, short.starts)
 
 		long.starts = nil
+		long.rows++
+		purge(1)
 		purge(0)
-		require.Equal(t, []int64{0}, long.starts, "a series of one call reads the start once")
+		require.Equal(t, []int64{0, 0}, long.starts, "a series of one call reads the start once")
 	})
 }
 

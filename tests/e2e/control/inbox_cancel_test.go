@@ -303,6 +303,18 @@ func TestF3_InboxPurgeDeletesMarks(t *testing.T) {
 		_, err = f.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, 10)
 		require.NoError(t, err)
 		require.Zero(t, f.count("inbox_stored_marks"))
+
+		// A row without its own inbox row is deleted even if the sweep, which reads ten marks, does not reach it.
+		for _, id := range append(pauseIDs(10), "last") {
+			f.accept(id, "", 0)
+			f.cancel(t.Context(), id, true, inbox.StateCanceled)
+		}
+		f.exec("DELETE FROM inbox_stored WHERE message_id <> 'last'")
+		f.exec("UPDATE inbox_messages SET consumer = 'audit' WHERE message_id = 'last'")
+		time.Sleep(2 * time.Millisecond)
+		_, err = f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 1)
+		require.NoError(t, err)
+		require.Zero(t, f.count("inbox_stored"))
 	})
 }
 
