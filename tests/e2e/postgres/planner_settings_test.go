@@ -67,7 +67,10 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 		"the fence": func(ctx context.Context) (any, error) {
 			key, _ := inbox.KeyFrom(msg.Context(), "billing", msg.UUID)
 			require.NotNil(t, key.Claim)
-			return in.TryBegin(ctx, key)
+			_, err := in.TryBegin(ctx, key)
+			require.NoError(t, err)
+			check(ctx, "a fence that finds its row")
+			return in.TryBegin(ctx, key) // finds no leased row
 		},
 		"a lease":            takeLease("new", inbox.Fresh),
 		"an expired lease":   takeLease("expired", inbox.Fresh),

@@ -167,6 +167,19 @@ func TestB14_HookCommitsOnceForLongAndFormerNames(t *testing.T) {
 	})
 }
 
+func TestB14_HookSkipsAKeyProcessedUnderTheFormerName(t *testing.T) {
+	onSQL(t, func(t *testing.T, a *app) {
+		h := a.addHook()
+		a.disableRetries()
+		a.start().send(keyed("a"))
+		a.stop()
+		a.tick()
+		a.cfg.Service = "shop"
+		a.fail(a.start(before(a.failIfDown)), keyed("duplicate"), msg("new", "key", "k2"))
+		require.Equal(t, []string{"new"}, h.commits.all())
+	})
+}
+
 func TestB14_HookSkipsAProcessedMessage(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		h := a.addHook()

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
@@ -42,10 +41,7 @@ func TestB7_B14_PurgeInBatchesKeepsTheInboxRowsOfStoredCopies(t *testing.T) {
 		h := a.addHook()
 		a.commitIDs()
 		a.sub.OrderingKey = nil
-		require.NoError(t, a.sql.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
-			_, err := a.sql.TryBegin(ctx, inbox.Key{Consumer: "audit", MessageID: "of a consumer without stored messages"})
-			return err
-		}))
+		a.processElsewhere("unrelated")
 		reject := before(func(m *message.Message) error {
 			if m.UUID == "dead" {
 				return middleware.Permanent(errDown)

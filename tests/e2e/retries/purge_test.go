@@ -45,6 +45,14 @@ func (a *app) begin(ctx context.Context, id string) (outcome inbox.Outcome) {
 	return outcome
 }
 
+// processElsewhere inserts an inbox row for another consumer, which stores no messages.
+func (a *app) processElsewhere(id string) {
+	require.NoError(a.t, a.store.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error {
+		_, err := a.store.TryBegin(ctx, inbox.Key{Consumer: "audit", MessageID: id})
+		return err
+	}))
+}
+
 // redundantRetry returns a claimed retry of a message that a redelivery has handled since.
 func (a *app) redundantRetry(id string) *message.Message {
 	retry := a.claimRetry(id)
@@ -105,6 +113,13 @@ func TestB7_PurgeAfterTheSnapshotOfARetry(t *testing.T) {
 			assert.Equal(t, inbox.InFlight, outcome)
 			return err
 		}, uow.At(sql.LevelRepeatableRead), uow.Retry(1))) // the first try ends in a serialization failure
+
+		// A row lock also causes the check for a purge, which must ignore unrelated inbox rows.
+		retry = a.claimRetry("b")
+		a.processElsewhere("b")
+		_, err := a.db.Exec("SELECT FROM inbox_stored FOR UPDATE")
+		require.NoError(t, err)
+		require.Equal(t, inbox.Fresh, a.begin(retry.Context(), "b"))
 	}, "postgres")
 }
 
