@@ -140,10 +140,7 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 		return nil, errUnavailable
 	}
 	act := v.action()
-	tx, _ := uow.Tx[*sql.Tx](ctx)
-	a.mu.Lock()
-	a.evidence.transactions[msg.UUID] = append(a.evidence.transactions[msg.UUID], tx)
-	a.mu.Unlock()
+	tx := a.recordTransaction(msg)
 	event := func() *message.Message {
 		return message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte(msg.UUID))
 	}
@@ -164,6 +161,9 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 }
 
 func (a *application) handleBatch(_ context.Context, messages []*message.Message) (output []*message.Message, _ error) {
+	for _, msg := range messages { // a failure keeps the later messages from running
+		a.recordTransaction(msg)
+	}
 	for _, msg := range messages {
 		events, err := a.handle(msg)
 		if err != nil {
@@ -172,6 +172,14 @@ func (a *application) handleBatch(_ context.Context, messages []*message.Message
 		output = append(output, events...)
 	}
 	return output, nil
+}
+
+func (a *application) recordTransaction(msg *message.Message) *sql.Tx {
+	tx, _ := uow.Tx[*sql.Tx](msg.Context())
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.evidence.transactions[msg.UUID] = append(a.evidence.transactions[msg.UUID], tx)
+	return tx
 }
 
 func (a *application) refund(ctx context.Context, dead inbox.Dead) error {

@@ -30,15 +30,15 @@ const (
 type cell struct {
 	coordinates
 	*application
-	*replica // the newest
-	replicas []*replica
-	db       *harness.Database
-	log      *testlog.Logger
-	a        *message.Message
-	ids      []string      // the messages of the story
-	extras   []string      // the messages that the path or mode adds
-	slack    time.Duration // how long a message waits for its neighbor
-	paused   bool
+	*replica   // the newest
+	replicas   []*replica
+	db         *harness.Database
+	log        *testlog.Logger
+	a          *message.Message
+	ids        []string // the messages of the story
+	extras     []string // the messages that the path or mode adds
+	repetition int      // see coordinates.check
+	paused     bool
 	// shortTimeouts is set if timeouts are so short that any delivery can exceed them on a busy machine. Runs are then not compared.
 	shortTimeouts  bool
 	missesNeighbor bool   // the story delays the message until its neighbor has finished
@@ -46,8 +46,8 @@ type cell struct {
 	unreliable     bool   // the story freezes or breaks a link
 }
 
-func newCell(t *testing.T, at coordinates, db *harness.Database, slack time.Duration) *cell {
-	c := &cell{coordinates: at, db: db, slack: slack, log: testlog.New(), application: &application{
+func newCell(t *testing.T, at coordinates, db *harness.Database, repetition int) *cell {
+	c := &cell{coordinates: at, db: db, repetition: repetition, log: testlog.New(), application: &application{
 		t: t, broker: &broker{}, subscriber: at.mode.config, actions: map[string][]action{"a": at.scenario.handler},
 		stalled: make(chan struct{}, 1), proceed: make(chan struct{}), evidence: evidence{transactions: map[string][]*sql.Tx{}},
 	}}
@@ -64,6 +64,9 @@ func newCell(t *testing.T, at coordinates, db *harness.Database, slack time.Dura
 	c.step(at.scenario.given)
 	return c
 }
+
+// slack returns how long a message waits for its neighbor.
+func (c *cell) slack() time.Duration { return moment << min(c.repetition, 4) }
 
 func (c *cell) step(fn func(*cell)) {
 	if fn != nil {
@@ -86,6 +89,9 @@ func (c *cell) run() bool {
 	if c.mode.shares() {
 		messages = []*message.Message{c.extra(neighbor, neighbor), c.a}
 	}
+	if c.repetition%2 == 1 { // a failing message is seen to share a transaction only if its neighbor runs first
+		slices.Reverse(messages)
+	}
 	c.path.enter(c, messages...)
 	waiting := c.stored("a")
 	require.Equal(c.t, c.path.waits, waiting.StateName(), "the message is not on its path")
@@ -94,7 +100,7 @@ func (c *cell) run() bool {
 
 	c.mu.Lock()
 	if c.evidence.fromBroker = nil; c.mode.shares() {
-		c.rendezvous = &rendezvous{timeout: c.slack, both: make(chan struct{})}
+		c.rendezvous = &rendezvous{timeout: c.slack(), both: make(chan struct{})}
 	}
 	clear(c.evidence.transactions)
 	c.mu.Unlock()

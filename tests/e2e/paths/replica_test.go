@@ -72,7 +72,7 @@ func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
 		subscriber = router.Configure(throttled, c.mode.config)
 	}
 	if c.mode.batch {
-		return r.AddBatchHandler(consumer, topic, subscriber, router.BatchConfig{MaxMessages: 2, Wait: c.slack / 20, PublishTopic: returned}, c.handleBatch)
+		return r.AddBatchHandler(consumer, topic, subscriber, router.BatchConfig{MaxMessages: 2, Wait: c.slack() / 20, PublishTopic: returned}, c.handleBatch)
 	}
 	return r.AddHandler(consumer, topic, subscriber, returned, nil, c.handle)
 }

@@ -142,7 +142,7 @@ func (at coordinates) check(t *testing.T, engine string) {
 		db.Migrate(t)
 	}
 	for repetition := range 100 {
-		if newCell(t, at, db, moment<<min(repetition, 4)).run() {
+		if newCell(t, at, db, repetition).run() {
 			return
 		}
 		t.Log("no shared transaction; repeating")
