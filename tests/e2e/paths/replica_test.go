@@ -3,6 +3,7 @@ package paths_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -50,8 +51,10 @@ func (c *cell) start() {
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(c.t, r, result)
 	p.stop = sync.OnceFunc(func() {
-		_ = r.Close() // fails if the shutdown interrupts a handler
-		<-result
+		closeErr := r.Close() // can fail if the shutdown interrupts a handler
+		if err := errors.Join(closeErr, <-result); err != nil {
+			c.t.Log("shutdown:", err)
+		}
 	})
 	c.replica, c.replicas = p, append(c.replicas, p)
 }
