@@ -131,18 +131,18 @@ func (s *seam) countedIDs(queued bool) []string { return rewriting.CountedIDs(s.
 // MayDeadLetter implements [pipeline.Attempts].
 func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	e := executorOf(msg)
-	if e == nil {
+	if e == nil || !e.seam.isWhole() { // a part can finish the row of its message, which ends the lease
 		return true
 	}
 	d := e.record.Delivery
 	if d.Result().PassedInside {
 		// The lookup does not find the row of an accepted message, which a run that has passed has finished.
-		return !e.seam.isWhole() || e.record.Key.Claim == nil && !e.hasPassed()
+		return e.record.Key.Claim == nil && !e.hasPassed()
 	}
 	if d.Stored != nil && isLost(context.WithoutCancel(e.ctx), d.Stored.Claim, releaseTimeout) {
 		return false
 	}
-	return !e.seam.isWhole() || !e.isRejectedDuplicate()
+	return !e.isRejectedDuplicate()
 }
 
 // NextPart implements [pipeline.Attempts].
