@@ -37,10 +37,12 @@ type application struct {
 	config     router.Config
 	subscriber router.SubscriberConfig
 	around     []message.HandlerMiddleware // for each delivery of "a"
+	batchError bool                        // a batch handler reports which message has failed
 
 	// While providerDown is set, the handler and the dead-letter topic fail, and record nothing.
 	providerDown        atomic.Bool
 	hookDown, topicDown atomic.Bool
+	keyInvalid          atomic.Bool
 	letters             fake.Publisher
 	position, active    atomic.Int32
 	stalled, proceed    chan struct{}
@@ -51,6 +53,9 @@ type application struct {
 	rendezvous *rendezvous
 	evidence   evidence
 }
+
+// idOf returns the ID by which the story knows a message.
+func idOf(msg *message.Message) string { return msg.Metadata.Get("id") }
 
 // evidence shows which path and mode "a" took after it was released.
 type evidence struct {
@@ -97,9 +102,9 @@ func (a *application) middleware(p *replica) message.HandlerMiddleware {
 			}
 			a.active.Add(1)
 			defer a.active.Add(-1)
-			v := &visit{p, sync.OnceValue(func() action { return a.nextAction(msg.UUID) })}
+			v := &visit{p, sync.OnceValue(func() action { return a.nextAction(idOf(msg)) })}
 			msg.SetContext(context.WithValue(msg.Context(), (*visit)(nil), v))
-			return a.admit(msg.UUID, next)(msg)
+			return a.admit(idOf(msg), next)(msg)
 		}
 	}
 }
@@ -142,10 +147,10 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 	act := v.action()
 	tx := a.recordTransaction(msg)
 	event := func() *message.Message {
-		return message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte(msg.UUID))
+		return message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte(idOf(msg)))
 	}
 	if tx != nil {
-		if err := a.write(ctx, "effect", msg.UUID); err != nil {
+		if err := a.write(ctx, "effect", idOf(msg)); err != nil {
 			return nil, err
 		}
 	}
@@ -155,7 +160,7 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 	c := &call{application: a, visit: v, msg: msg, tx: tx, output: event()}
 	err := act(c)
 	if tx == nil && err == nil { // a remote call
-		err = v.inbox.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error { return a.write(ctx, "effect", msg.UUID) })
+		err = v.inbox.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error { return a.write(ctx, "effect", idOf(msg)) })
 	}
 	return message.Messages{c.output}, err
 }
@@ -164,8 +169,11 @@ func (a *application) handleBatch(_ context.Context, messages []*message.Message
 	for _, msg := range messages { // a failure keeps the later messages from running
 		a.recordTransaction(msg)
 	}
-	for _, msg := range messages {
+	for i, msg := range messages {
 		events, err := a.handle(msg)
+		if err != nil && a.batchError {
+			return output, middleware.BatchError{i: err}
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -178,7 +186,7 @@ func (a *application) recordTransaction(msg *message.Message) *sql.Tx {
 	tx, _ := uow.Tx[*sql.Tx](msg.Context())
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.evidence.transactions[msg.UUID] = append(a.evidence.transactions[msg.UUID], tx)
+	a.evidence.transactions[idOf(msg)] = append(a.evidence.transactions[idOf(msg)], tx)
 	return tx
 }
 

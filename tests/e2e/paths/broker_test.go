@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -20,6 +21,7 @@ type broker struct {
 	ctx         context.Context
 	ackDeadline time.Duration
 	setsValue   bool
+	newUUIDs    bool // each delivery has a different UUID
 	unacked     atomic.Int32
 	newest      atomic.Pointer[subscription]
 }
@@ -61,6 +63,9 @@ func (b *broker) deliver(msg *message.Message) (acked bool) {
 	ctx := s.ctx
 	if b.setsValue {
 		ctx = context.WithValue(ctx, fromBroker{}, true)
+	}
+	if b.newUUIDs {
+		msg.UUID = watermill.NewUUID()
 	}
 	if b.ackDeadline > 0 {
 		var cancel context.CancelFunc

@@ -46,10 +46,13 @@ var differences = []difference{
 		},
 	},
 	{
-		scope:   scope{paths: acceptedQueue},
-		rule:    "An edit keeps the idempotency key. On other paths, the key is computed again.",
-		reason:  "The key belongs to the envelope, and the handler has no function that computes it.",
-		changes: map[string]outcome{"B10 edit of the key": {runs: "a a b", effects: "a b", events: "a b", states: "a processed, a edited, b processed"}},
+		scope:  scope{paths: acceptedQueue},
+		rule:   "The message keeps its idempotency key, even after an edit. On other paths, the key is computed again.",
+		reason: "The key belongs to the envelope, and the handler has no function that computes it.",
+		changes: map[string]outcome{
+			"A11 key becomes invalid": {hooks: none, seen: "a processed"},
+			"B10 edit of the key":     {runs: "a a b", effects: "a b", events: "a b", states: "a processed, a edited, b processed"},
+		},
 	},
 	{
 		scope:   scope{paths: acceptedQueue},
@@ -89,6 +92,12 @@ var differences = []difference{
 		rule:    "A delivery that stalls before its handler can still run after a redelivery has failed or become dead, like any duplicate. On other paths, it has lost its lease.",
 		reason:  "The inbox cannot tell a stalled delivery from a producer's resend.",
 		changes: map[string]outcome{"B4 B14 late start after a takeover that was declined": once("a a")},
+	},
+	{
+		scope:   scope{paths: "broker"},
+		rule:    "With `CountBeforeStart`, a failure after a crash counts no further attempt if it comes sooner than the schedule allows.",
+		reason:  "The inbox cannot tell a crash from a running duplicate, and duplicates must not use up the attempts.",
+		changes: map[string]outcome{"B6 B17 failure after a counted crash": {seen: "a retrying(1)"}},
 	},
 	{
 		scope:   scope{paths: "accepted"},
@@ -136,6 +145,7 @@ var (
 	contextValue     = &requirement{scope{paths: "paused"}, "The router holds such a message instead of storing it."}
 	binaryMetadata   = &requirement{scope{paths: "accepted"}, "Accept rejects the envelope."}
 	countBeforeStart = &requirement{scope{modes: "shared"}, "The router rejects CountBeforeStart with Batch."}
+	batchHandler     = &requirement{scope{modes: "transactional, shared, leased"}, "The handler gets a single message."}
 	transaction      = &requirement{scope{modes: "leased"}, "The handler has no transaction."}
 	noTransaction    = &requirement{scope{modes: "transactional, shared, batch"}, "The transaction locks the message until the handler returns."}
 )

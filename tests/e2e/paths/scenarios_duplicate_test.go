@@ -1,11 +1,36 @@
 package paths_test
 
+import "github.com/ThreeDotsLabs/watermill/message"
+
 // A copy has the ID of "a". A twin has only its idempotency key.
 var duplicateScenarios = []scenario{
 	{
 		name: "A1 A2 duplicates of a processed message",
 		then: func(c *cell) { c.resend(); c.send(with(with(c.payment("A"), "key", "key-a"), "tenant", "other")) },
 		want: outcome{runs: "a A", effects: "a A", events: "a A", states: "a processed, A processed"},
+	},
+	{
+		name: "A1 MessageID", handler: []action{fail, decline},
+		given: func(c *cell) {
+			c.subscriber.MessageID, c.subscriber.IdempotencyKey, c.broker.newUUIDs = idOf, nil, true
+		},
+		then: func(c *cell) { c.retry(); c.replay(); c.sendBothWays(c.a) },
+		want: once("a a a").but(outcome{hooks: "a"}),
+	},
+	{
+		name: "A11 key becomes invalid",
+		given: func(c *cell) {
+			valid := c.subscriber.IdempotencyKey
+			c.subscriber.IdempotencyKey = func(msg *message.Message) (string, string) {
+				if idOf(msg) == "a" && c.keyInvalid.Load() {
+					return tenant, "\x00"
+				}
+				return valid(msg)
+			}
+		},
+		waiting: func(c *cell) { c.keyInvalid.Store(true) },
+		then:    func(c *cell) { c.seeStates(); c.keyInvalid.Store(false); c.replayAll(); c.resend() },
+		want:    once("a", "a dead").but(outcome{hooks: "a"}),
 	},
 	{
 		name: "B11 copy of a waiting message", needs: storedMessage,

@@ -7,11 +7,14 @@ import (
 	"io"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	retry "github.com/cenkalti/backoff/v5"
+	"github.com/go-sql-driver/mysql"
+	"github.com/lib/pq"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -71,6 +74,12 @@ var failureScenarios = []scenario{
 		}},
 		want: failedOnce,
 	},
+	{name: "A7 serialization failure", needs: transaction, given: conflictOnce, want: once("a")},
+	{
+		name: "B6 BatchError", needs: batchHandler, given: func(c *cell) { c.batchError = true }, handler: []action{fail, decline},
+		then: func(c *cell) { c.seeStates(); c.retry(); c.see("%s", c.stored("a").LastError) },
+		want: refunded("a a", "a retrying(1)", "the card is declined"),
+	},
 	{
 		name: "A9 B14 success after a rollback", needs: transaction, handler: []action{rollBack, rollBack, rollBack, decline},
 		then: func(c *cell) {
@@ -105,6 +114,22 @@ var failureScenarios = []scenario{
 func crash(*call) error { panic("bug") }
 
 func rollBack(c *call) error { return c.tx.Rollback() }
+
+// conflictOnce fails the handler's first call with an error that every dialect recognizes as a conflict.
+func conflictOnce(c *cell) {
+	var failed atomic.Bool
+	c.script("a", func(*call) error {
+		if failed.Swap(true) {
+			return nil
+		}
+		return errors.Join(&pq.Error{Code: "40001"}, &mysql.MySQLError{Number: 1213}, busyError{})
+	})
+}
+
+type busyError struct{}
+
+func (busyError) Error() string { return "database is locked (5) (SQLITE_BUSY)" }
+func (busyError) Code() int     { return 5 }
 
 // intercept adds a middleware to the first delivery of "a". fn calls next to run the handler.
 func intercept(fn func(c *cell, next func() error) error) func(*cell) {

@@ -63,6 +63,12 @@ var interruptionScenarios = []scenario{
 		want:    refunded("a"),
 	},
 	{
+		name: "B6 B17 failure after a counted crash", needs: countBeforeStart, handler: []action{fail},
+		given:   all(stallInMiddleware(nil), func(c *cell) { c.config.Retry.CountBeforeStart = true }),
+		running: func(c *cell) { c.takeOver(); c.seeStates() }, then: (*cell).retry,
+		want: once("a a", "a retrying(2)"),
+	},
+	{
 		name: "A4 B4 middleware fails after a takeover", given: all(stallInMiddleware(errUnavailable), deadLetterTopic),
 		running: (*cell).takeOver,
 		want:    once("a"),

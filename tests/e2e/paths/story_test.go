@@ -36,7 +36,7 @@ func (c *cell) extra(id, account string) *message.Message {
 
 func newPayment(id, account string) *message.Message {
 	msg := message.NewMessage(id, []byte("100"))
-	msg.Metadata = message.Metadata{"tenant": tenant, "key": "key-" + id, "account": account}
+	msg.Metadata = message.Metadata{"id": id, "tenant": tenant, "key": "key-" + id, "account": account}
 	return msg
 }
 
