@@ -20,18 +20,25 @@ import (
 func billingKey(id string) inbox.Key { return inbox.Key{Consumer: "billing", MessageID: id} }
 
 // claimRetry stores a failed message and returns its retry, which is claimed but has not begun.
-func (a *app) claimRetry(id string) *message.Message {
+func (a *app) claimRetry(id string) *message.Message { return a.receive(a.retriesOf(id)) }
+
+// retriesOf stores a failed message and subscribes to its retries.
+func (a *app) retriesOf(id string) <-chan *message.Message {
 	a.postpone(id, msg(id), time.Microsecond)
 	subscriber := a.subscriber()
 	retries, err := subscriber.Subscribe(a.t.Context(), id)
 	require.NoError(a.t, err)
 	a.t.Cleanup(func() { assert.NoError(a.t, subscriber.Close()) })
+	return retries
+}
+
+func (a *app) receive(retries <-chan *message.Message) *message.Message {
 	select {
 	case retry := <-retries:
 		a.t.Cleanup(func() { retry.Nack() })
 		return retry
 	case <-time.After(deadline):
-		a.t.Fatalf("timeout waiting for the retry of %s", id)
+		a.t.Fatal("timeout waiting for a retry")
 		return nil
 	}
 }
@@ -71,6 +78,17 @@ func TestB7_ClaimedRetryDoesNotRunAfterPurge(t *testing.T) {
 			return err
 		}))
 		require.Equal(t, inbox.Fresh, a.begin(t.Context(), "a"), "the retry must leave no inbox row")
+	})
+}
+
+func TestB4_OnlyTheLatestLeaseStartsARetry(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		retries := a.retriesOf("a")
+		first := a.receive(retries)
+		first.Nack()
+		second := a.receive(retries)
+		require.Equal(t, inbox.InFlight, a.begin(context.WithoutCancel(first.Context()), "a"))
+		require.Equal(t, inbox.Fresh, a.begin(second.Context(), "a"))
 	})
 }
 
