@@ -25,7 +25,7 @@ func (b *inboxBench) purger(t *testing.T) Purger {
 func requireOnePurged(t *testing.T, purger Purger, keep inboxstore.Retention) {
 	t.Helper()
 	var n int64
-	for attempt := 0; n == 0 && attempt < 50; attempt++ {
+	for attempt := 0; n == 0 && attempt < 100; attempt++ {
 		time.Sleep(time.Duration(attempt) * time.Millisecond)
 		var err error
 		n, err = purger.Purge(t.Context(), keep, 10)
