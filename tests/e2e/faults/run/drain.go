@@ -59,6 +59,9 @@ func (s *site) settle(ctx context.Context, last *work, moved *time.Time) error {
 	size, since := int64(0), time.Now()
 	for {
 		pause(ctx, 100*time.Millisecond)
+		if last.outbox+last.inbox+last.queues > 1000 { // frequent counts of large tables would slow the drain
+			pause(ctx, 2*time.Second)
+		}
 		now, err := s.work(ctx)
 		if err != nil {
 			return err
