@@ -52,6 +52,7 @@ func open(t *testing.T, driver, dsn string, pool int) *sql.DB {
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
 	db.SetMaxOpenConns(pool)
+	db.SetMaxIdleConns(4) // with the default, the tests under load keep reconnecting
 	t.Cleanup(func() {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())

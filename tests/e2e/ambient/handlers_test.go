@@ -48,7 +48,7 @@ func (f *fixture) serve(t *testing.T, add func(*router.Router)) *testlog.Logger 
 }
 
 func (f *fixture) await(t *testing.T, log *testlog.Logger, rows string, n int) {
-	require.EventuallyWithT(t, func(t *assert.CollectT) { require.Equal(t, n, f.count(t, rows), log) }, patience, tick)
+	require.EventuallyWithT(t, func(t *assert.CollectT) { require.Equal(t, n, f.count(t, rows), log) }, patience, 10*tick)
 }
 
 const processed = "inbox_messages WHERE consumer = 'billing'"

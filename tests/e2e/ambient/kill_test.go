@@ -109,6 +109,7 @@ func openService(library, engine, dsn string) (*uow.UnitOfWork, repository, erro
 	if err != nil {
 		return nil, nil, err
 	}
+	pool.SetMaxIdleConns(16) // the default closes most connections after each transaction
 	work := uow.New(uow.SQL(pool), map[string]dialect.Dialect{"sqlite": dialect.SQLite, "postgres": dialect.Postgres, "mariadb": dialect.MySQL}[engine])
 	if library == "plain" {
 		return work, plainRepository(uow.Ambient(work)), nil

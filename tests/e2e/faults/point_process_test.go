@@ -81,6 +81,7 @@ func pointProcess() int {
 		fmt.Println(err)
 		return 1
 	}
+	db.SetMaxIdleConns(16) // the default closes most connections after each transaction
 	d := dialect.Postgres
 	if os.Getenv(driverVariable) == "sqlite" {
 		d = dialect.SQLite

@@ -165,7 +165,7 @@ func (m *crashMachine) claim(t *rapid.T) (queue *outboxstore.Store, leases []out
 		claimed, err = queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test" + rowformat.ClaimedSuffix, Limit: 100, Lease: time.Millisecond})
 		require.NoError(c, err)
 		require.Len(c, claimed, unfinished)
-	}, *timeout, 2*time.Millisecond)
+	}, *timeout, 10*time.Millisecond)
 	// Each row's lease starts at a slightly different time, so the next claim could find only the first expired.
 	_, err := m.db.Exec("UPDATE inbox_stored SET lease_until = " + m.past() + " WHERE state = 'leased'")
 	require.NoError(t, err)
@@ -305,7 +305,7 @@ func (m *crashMachine) compare(t *rapid.T, results map[string]runResult) {
 
 func (m *crashMachine) await(t *rapid.T) {
 	ctx := t.Context()
-	require.EventuallyWithT(t, func(t *assert.CollectT) { m.check(ctx, t) }, *timeout, 2*time.Millisecond)
+	require.EventuallyWithT(t, func(t *assert.CollectT) { m.check(ctx, t) }, *timeout, 10*time.Millisecond)
 }
 
 func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {

@@ -172,7 +172,7 @@ func (p *payment) await(state inbox.State, attempts int) (finding inbox.Finding)
 		finding = found[0]
 		require.Equal(t, state, finding.State)
 		require.Equal(t, attempts, finding.Attempts)
-	}, *timeout, 5*time.Millisecond)
+	}, *timeout, 20*time.Millisecond)
 	return finding
 }
 

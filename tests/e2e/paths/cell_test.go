@@ -148,7 +148,7 @@ func (c *cell) orderingKey(msg *message.Message) string {
 
 func (c *cell) await(what string, done func() bool) {
 	c.t.Helper()
-	for began, delay := time.Now(), 2*time.Millisecond; !done(); delay = min(2*delay, 50*time.Millisecond) {
+	for began, delay := time.Now(), 10*time.Millisecond; !done(); delay = min(2*delay, 50*time.Millisecond) {
 		if time.Since(began) > patience {
 			c.t.Fatalf("timed out waiting for %s", what)
 		}

@@ -67,7 +67,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 			return fixture.Effect(msg, "billing")
 		})
 	})
-	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 }, 4*fixture.Timeout, time.Millisecond)
+	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 }, 4*fixture.Timeout, 20*time.Millisecond)
 	for range 2 { // duplicates
 		for _, p := range []amqp.Publishing{foreign, {MessageId: "thrice", Body: []byte("{}"), Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "thrice"}}} {
 			require.NoError(t, channel.Publish("", queue, true, false, p))

@@ -108,7 +108,7 @@ func countListeners(t *testing.T, db *sql.DB) (n int) {
 
 func awaitListeners(t *testing.T, db *sql.DB, n int) {
 	t.Helper()
-	require.Eventually(t, func() bool { return countListeners(t, db) == n }, patience, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return countListeners(t, db) == n }, patience, 25*time.Millisecond)
 }
 
 // service is a router with a forwarder and the handler "billing".
@@ -178,7 +178,7 @@ func (s *service) awaitEvent(event string) (fields watermill.LogFields) {
 			}
 		}
 		return false
-	}, patience, 5*time.Millisecond, "the log lacks %s", event)
+	}, patience, 25*time.Millisecond, "the log lacks %s", event)
 	return fields
 }
 

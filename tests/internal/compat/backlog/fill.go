@@ -74,5 +74,5 @@ func (s *service) awaitListed(asWaiting, asDead []sample) {
 		for _, sample := range asDead {
 			require.Contains(t, deadSeqs, sample.id())
 		}
-	}, timeout, poll)
+	}, timeout, 5*poll)
 }

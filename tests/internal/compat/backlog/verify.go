@@ -166,7 +166,7 @@ func drain(t *testing.T, work *uow.UnitOfWork) []*message.Message {
 			require.NoError(c, err)
 			require.Zero(c, left)
 		}
-	}, timeout, poll)
+	}, timeout, 5*poll)
 	s.stop()
 	effects.await(t, unhandled)
 	return effects.committed()

@@ -44,7 +44,7 @@ func (s *service) fillSchedule() {
 	require.NoError(s.t, err)
 	awaitRows := func(query string) func() {
 		return func() {
-			require.EventuallyWithT(s.t, func(t *assert.CollectT) { require.NotEmpty(t, s.column(t, query)) }, timeout, poll)
+			require.EventuallyWithT(s.t, func(t *assert.CollectT) { require.NotEmpty(t, s.column(t, query)) }, timeout, 5*poll)
 		}
 	}
 	s.name = ""

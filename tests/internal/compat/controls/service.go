@@ -135,7 +135,7 @@ func (s *service) drain(handlers ...string) {
 func (s *service) awaitNoRows(from string) {
 	require.EventuallyWithT(s.t, func(t *assert.CollectT) {
 		require.Empty(t, s.column(t, `SELECT payload FROM `+from))
-	}, timeout, poll)
+	}, timeout, 5*poll)
 }
 
 // column returns the values of a query with one column.

@@ -171,7 +171,7 @@ func (s *service) send(all ...sample) {
 
 // await waits until a query returns the given values, in any order.
 func (s *service) await(query string, want ...string) {
-	require.EventuallyWithT(s.t, func(t *assert.CollectT) { require.ElementsMatch(t, want, s.column(t, query), query) }, timeout, poll)
+	require.EventuallyWithT(s.t, func(t *assert.CollectT) { require.ElementsMatch(t, want, s.column(t, query), query) }, timeout, 5*poll)
 }
 
 // column returns the values of a query with one column.

@@ -117,7 +117,7 @@ func (s *service) awaitRows(want int, from string) {
 		var n int
 		require.NoError(t, s.db.QueryRowContext(s.ctx, `SELECT count(*) FROM `+from).Scan(&n))
 		require.Equal(t, want, n, from)
-	}, timeout, poll)
+	}, timeout, 5*poll)
 }
 
 // deliver processes messages as a broker's deliveries, and requires their outcome.

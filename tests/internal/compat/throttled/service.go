@@ -147,5 +147,5 @@ func (s *service) awaitRows(want int, from string) {
 		var n int
 		require.NoError(t, s.db.QueryRowContext(s.ctx, "SELECT count(*) FROM "+from).Scan(&n))
 		require.Equal(t, want, n, from)
-	}, timeout, poll)
+	}, timeout, 5*poll)
 }
