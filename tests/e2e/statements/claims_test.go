@@ -149,6 +149,27 @@ func TestC3_C7_ClaimOfEveryPairInOneQueue(t *testing.T) {
 	}
 }
 
+// PostgreSQL has a shortcut for a single row. It must lease the only claimable row, or else ask for a full claim.
+func TestC7_SingleClaimOfEveryPair(t *testing.T) {
+	d := borrow(t, "postgres")
+	// Only a full claim searches for the expired leases of rows without a key.
+	all := where(pairs(outbox, ""), func(r row) bool { return r.order != "" || r.until >= 0 })
+	for i := range len(all) - 1 {
+		rows := all[i : i+2]
+		rows[0].seq, rows[1].seq = 1, 2
+		d.exec(t, "DELETE FROM outbox_messages")
+		d.insert(t, rows)
+		d.try(t, func(tx transaction) {
+			want := claim{perKey: 2}.leases(rows)
+			got := tx.query(d.text(t, "outbox.claim_marked_one"), 17, "owner", "new", 1, int64(-1<<56), 1)[0]
+			if got[0] == "+" && len(want) != 1 {
+				want = nil
+			}
+			requireSame(t, want, strings.Fields(got[3]), rows)
+		})
+	}
+}
+
 func TestB13_C7_LockedRowBlocksItsKey(t *testing.T) {
 	for _, r := range []row{{table: outbox}, {table: stored, queue: "c"}} {
 		var rows []row

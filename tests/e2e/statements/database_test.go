@@ -53,6 +53,11 @@ type database struct {
 	work *uow.UnitOfWork
 }
 
+func borrow(t *testing.T, engine string) database {
+	db := pool.Borrow(t, engine)
+	return database{db, uow.New(db.Beginner, db.Dialect)}
+}
+
 // onEachDatabase numbers the rows, and runs test on databases that hold them.
 func onEachDatabase(t *testing.T, rows []row, test func(*testing.T, database)) {
 	for i := range rows {
@@ -60,8 +65,7 @@ func onEachDatabase(t *testing.T, rows []row, test func(*testing.T, database)) {
 	}
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
-			db := pool.Borrow(t, engine)
-			d := database{db, uow.New(db.Beginner, db.Dialect)}
+			d := borrow(t, engine)
 			d.insert(t, rows)
 			test(t, d)
 		})

@@ -59,9 +59,12 @@ func TestA18_C11_PurgeOfEveryStateAndAge(t *testing.T) {
 func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 	var rows []row
 	var records, related []string
-	for _, state := range []string{"accepted", "dead"} { // copies under another ID
-		metadata := `{"watermill-inbox-delivered":"{\"broker\":true,\"inner_id\":\"` + state + `\"}"}`
-		rows = append(rows, row{table: stored, queue: "c", id: "copy " + state, state: state, failures: 1, metadata: metadata})
+	for _, field := range []string{`inner_id\":\"m\"`, `generated_id\":true`} { // copies under another ID
+		r := row{table: stored, queue: "c", failures: 1, metadata: `{"watermill-inbox-delivered":"{\"broker\":true,\"` + field + `}"}`}
+		for _, r.state = range []string{"accepted", "dead"} {
+			r.id = fmt.Sprint("copy", len(rows))
+			rows = append(rows, r)
+		}
 	}
 	for _, consumer := range []string{"c", "s/x/c"} {
 		for _, owner := range []string{"b", "c", "x/c", "s/x/c"} {
@@ -99,9 +102,10 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 	}
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		d.try(t, func(tx transaction) {
-			require.Equal(t, []string{"c:copy dead:" + rows[1].metadata}, tx.run("lifecycle.list_copies", 3))
-			if d.text(t, "purge.copies") != "" {
-				require.Equal(t, tx.run("lifecycle.list_copies", 3), tx.run("purge.copies", 3))
+			for _, statement := range []string{"lifecycle.list_copies", "purge.copies", "purge.copies_indexed"} {
+				if d.text(t, statement) != "" {
+					requireSame(t, []string{"c:copy1:" + rows[1].metadata, "c:copy3:" + rows[3].metadata}, tx.run(statement, 3), statement)
+				}
 			}
 			before := tx.snapshot()
 			tx.run("purge.delete_inbox", 4, micros(-10), 1000, 0)

@@ -194,6 +194,17 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 		var before map[string]string
 		d.try(t, func(tx transaction) { before = tx.snapshot() })
 		store := inboxstore.New(d.work)
+		t.Run("batch", func(t *testing.T) {
+			d.try(t, func(tx transaction) {
+				outcomes, err := store.TryBeginBatch(tx.ctx, []inbox.Key{
+					{Consumer: "c", MessageID: "foreign", Tenant: "t", IdempotencyKey: "foreign"},
+					{Consumer: "c", MessageID: "held", Tenant: "t", IdempotencyKey: "done"},
+					{Consumer: "c", MessageID: "lapsed", Tenant: "t", IdempotencyKey: "held"},
+				})
+				require.NoError(t, err)
+				require.Equal(t, []inbox.Outcome{inbox.Fresh, inbox.Duplicate, inbox.InFlight}, outcomes)
+			})
+		})
 		for _, c := range []struct {
 			id, tenant, key string
 			original        string // the state and ID of the matching row
@@ -243,6 +254,22 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 				})
 			})
 		}
+	})
+}
+
+func TestC1_DuplicatesMatchOnlyTheirTopicAndTenant(t *testing.T) {
+	onEachDatabase(t, nil, func(t *testing.T, d database) {
+		d.try(t, func(tx transaction) {
+			add := func(topic, id, tenant, key string) int64 {
+				results, err := outboxstore.New(d.work).Append(tx.ctx, outboxstore.Envelope{Topic: topic, Message: message.NewMessage(id, nil), Tenant: tenant, IdempotencyKey: key})
+				require.NoError(t, err)
+				return results[0].Seq
+			}
+			seqs := []int64{add("x", "1", "t", "k"), add("y", "1", "u", "k"), add("y", "2", "u", "l")}
+			require.Len(t, distinct(seqs), 3)
+			require.Equal(t, seqs, []int64{add("x", "1", "", ""), add("y", "1", "", ""), add("y", "2", "", "")})
+			require.Equal(t, seqs, []int64{add("z", "3", "t", "k"), add("z", "3", "u", "k"), add("z", "3", "u", "l")})
+		})
 	})
 }
 
