@@ -63,6 +63,27 @@ func TestB18_IntakesThatSetTheTenantKeepSeparateKeys(t *testing.T) {
 	require.Equal(t, []string{"1", "2", "3"}, p.started())
 }
 
+func TestB18_IntakeUsesTheIDAndKeyOfItsEnvelope(t *testing.T) {
+	p := newShop(newSite(t, dialect.SQLite))
+	p.intake("plain", router.SubscriberConfig{}, nil)
+	p.intake("tenant", router.SubscriberConfig{}, setTenant)
+	p.intake("prefix", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
+		e.Message.UUID, e.IdempotencyKey = "p/"+e.Message.UUID, "same"
+		return setTenant(e)
+	})
+	posted := envelopes("", "", "posted", 1)
+	posted[0].IdempotencyKey = "posted"
+	p.accept(posted)
+	require.NoError(t, p.Deliver("plain", withPayload(order("duplicate", "", "posted"), "other")))
+	require.NoError(t, p.Deliver("tenant", order("keyless1", "", ""), order("keyless2", "", "")))
+
+	p.fail(errDeclined, "plain", order("1", "", "a"), order("p/2", "", "b"))
+	require.ErrorIs(t, p.Deliver("prefix", order("2", "", "c")), outboxstore.ErrConflict)
+	require.NoError(t, p.Deliver("prefix", order("1", "", "a"), order("3", "", "d")))
+	require.Len(t, p.Dead(), 3, "the dead messages of the other intake remain")
+	require.Equal(t, []string{"posted0", "keyless1", "keyless2", "p/1"}, p.started())
+}
+
 func TestB18_IntakeWarnsOfOrderAndUnverifiedDuplicates(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, watermill.NopLogger{})

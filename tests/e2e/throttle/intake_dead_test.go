@@ -108,21 +108,23 @@ func TestB18_DeadHookCommitsOnceAcrossBothNames(t *testing.T) {
 		require.Equal(t, 1, p.replayAll())
 		p.failure = errUnavailable
 		require.ErrorIs(t, p.Advance(0), errUnavailable)
+		reject(order("resent", "", "w"))
+		require.ErrorIs(t, p.Deliver("billing", order("resent", "", "w")), errUnavailable)
 		s.await(func() bool {
 			_, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
 			return err == nil && s.count("inbox_messages WHERE consumer = '(dead hook)/billing'") == 0
 		})
 		require.ErrorIs(t, p.Advance(time.Minute), errUnavailable)
-		require.Len(t, p.refunds, 1, "after a replay and a purge")
+		require.Len(t, p.refunds, 2, "after a replay or a resend, and a purge")
 
 		reject(order("2", "", "y"))
 		p.fail(errDeclined, "billing", order("3", "", "y"))
-		require.Len(t, p.refunds, 2, "first in the intake")
+		require.Len(t, p.refunds, 3, "first in the intake")
 
 		p.fail(errDeclined, "billing", order("4", "", "z"))
 		reject(order("5", "", "z"))
-		require.Len(t, p.refunds, 3, "first in the target")
-		require.Len(t, p.Dead(), 5)
+		require.Len(t, p.refunds, 4, "first in the target")
+		require.Len(t, p.Dead(), 6)
 	})
 }
 

@@ -29,6 +29,8 @@ func TestB18_InvalidConfigIsRefused(t *testing.T) {
 		"Config.Total.Starts is 0":   {Total: throttle.Rule{Per: time.Minute}},
 		"Config.Total.Burst is -1":   {Total: throttle.Rule{Starts: 1, Burst: -1}},
 		"Config.Total.Per is 60ns":   {Total: throttle.Rule{Starts: 1, Per: 60}},
+		"Config.Total.Per is 9000h":  {Total: throttle.Rule{Starts: 1, Per: 9000 * time.Hour}},
+		"Per or Burst is set":        {Total: throttle.Rule{Burst: 1}},
 	} {
 		_, err := throttle.NewSubscriber(s.inbox, cfg)
 		require.ErrorContains(t, err, want)
