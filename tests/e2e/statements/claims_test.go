@@ -18,6 +18,11 @@ const (
 	viaBroker   = `{"watermill-inbox-delivered":"{\"broker\":true,\"accepted\":true}"}`
 )
 
+var (
+	claimVariants = []string{"claim_bounded", "claim_bounded_indexed", "claim_marked", "claim_due_keys"}
+	fileOf        = map[string]string{stored: "stored.", outbox: "outbox."}
+)
+
 // pairs returns rows of every kind without an ordering key, and an ordering key for every pair of kinds.
 func pairs(table string, queues ...string) (rows []row) {
 	var kinds []row
@@ -95,23 +100,29 @@ func (c claim) leases(rows []row) (ids []string) {
 	return ids
 }
 
+// arguments returns the arguments of a claim statement, and the number of its result columns.
+func (c claim) arguments(d database, table string, limit, keys int) (args []any, columns int) {
+	args, columns = []any{"owner", "new", time.Hour.Microseconds(), limit, c.perKey, "", keys, int64(-1 << 56), true, 1 << 20}, 16
+	if table == stored {
+		args, columns = append(args, c.queue, c.topic), columns+1
+	}
+	if d.Engine == "postgres" {
+		args, columns = append(args, -1), columns+1
+	}
+	return args, columns
+}
+
 // check runs every variant of the claim statement. The limit is tight, so that blocked rows must not count against it.
 func (c claim) check(t *testing.T, d database, rows []row) {
 	table, want := rows[0].table, c.leases(rows)
-	for _, name := range []string{"claim_bounded", "claim_bounded_indexed", "claim_marked", "claim_due_keys"} {
-		text, keys := d.text(t, map[string]string{stored: "stored.", outbox: "outbox."}[table]+name), 1000
+	for _, name := range claimVariants {
+		text, keys := d.text(t, fileOf[table]+name), 1000
 		if text == "" {
 			continue
 		} else if c.perKey > 1 && name != "claim_due_keys" {
 			keys = 25 // several pages
 		}
-		args, columns := []any{"owner", "new", time.Hour.Microseconds(), len(want) + 2, c.perKey, "", keys, int64(-1 << 56), true, 1 << 20}, 16
-		if table == stored {
-			args, columns = append(args, c.queue, c.topic), columns+1
-		}
-		if d.Engine == "postgres" {
-			args, columns = append(args, -1), columns+1
-		}
+		args, columns := c.arguments(d, table, len(want)+2, keys)
 		t.Run(fmt.Sprint(name, c), func(t *testing.T) {
 			d.try(t, func(tx transaction) {
 				_, err := sqlrun.New(d.work).UseIndexes(tx.ctx)

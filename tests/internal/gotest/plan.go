@@ -27,6 +27,7 @@ var (
 	extendedOnly = []string{
 		// costs, compatibility and the models
 		"tests/compat", "tests/e2e/allocations", "tests/e2e/cost", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns",
+		"tests/e2e/statements",
 		// MariaDB, Kafka, and other drivers and versions
 		"tests/e2e/mysql", "tests/e2e/kafka", "router/kafka", "router/rabbitmq/amqpv3", "uow/pgxuow", "uow/wmsqlv4",
 		// features that other packages also test, here in compiled programs
@@ -74,7 +75,8 @@ var (
 		"tests/e2e/allocations", // the race detector changes the counts and the size of stack frames
 		"examples/orders", "tests/bench", "tests/compat", "tests/e2e/brokers", "tests/e2e/browser", "tests/e2e/cli", "tests/e2e/control",
 		"tests/e2e/cost", "tests/e2e/faults", "tests/e2e/health", "tests/e2e/incident", "tests/e2e/indexes", "tests/e2e/install", "tests/e2e/invisible", "tests/e2e/mysql",
-		"tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/e2e/search", "tests/internal/gotest",
+		"tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns", "tests/e2e/postgres", "tests/e2e/release", "tests/e2e/search", "tests/e2e/statements",
+		"tests/internal/gotest",
 	}
 	// raceBeforeRelease lists the packages that run without the race detector on every change, and again with it before a release.
 	// The race detector makes them three to four times as expensive, and other packages run the same library code with it.
@@ -146,4 +148,7 @@ var slowFirst = []string{
 }
 
 // neverRerun lists the packages that check for lost and duplicated messages with ordinary assertions, which grave cannot recognize.
-var neverRerun = []string{"tests/e2e/ambient", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns", "tests/e2e/retries"}
+var neverRerun = []string{
+	"tests/e2e/ambient", "tests/e2e/invisible", "tests/e2e/lifecycle", "tests/e2e/middlewares", "tests/e2e/paths", "tests/e2e/patterns", "tests/e2e/retries",
+	"tests/e2e/statements",
+}
