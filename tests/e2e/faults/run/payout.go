@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -13,10 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // The Running limits of payout. An order's tenant is its producer.
 const totalSlots, tenantSlots = 6, 4
+
+// payoutBacklog is the number of orders that precede the faults: two parcels for each key.
+const payoutBacklog = 2 * perRole * keys * ordersPerParcel
 
 // payoutEnd is the consumer of the rows in the effects table that mark the end of a run of payout.
 const payoutEnd = "payout end"
@@ -55,6 +60,33 @@ func (s *stack) addPayout(r *router.Router, accepted inboxstore.SubscriberConfig
 		time.Sleep(work)
 		return s.handler(payoutEnd)(msg)
 	})
+	return nil
+}
+
+func (s *site) inbox() *inboxstore.Store { return inboxstore.New(uow.New(uow.SQL(s.db), s.dialect)) }
+
+// fillSlots resumes payout with a backlog, and lets both processes compete for the slots. During the takeover or the
+// faults, a short run might never reach a limit.
+func (s *site) fillSlots(ctx context.Context) error {
+	reaches := func(want int, query string) bool {
+		return eventually(ctx, patience, func() bool {
+			var n int
+			return s.db.QueryRowContext(ctx, query).Scan(&n) == nil && n >= want
+		})
+	}
+	if err := errors.Join(s.await(ctx, payoutBacklog), s.finish(ctx, producer)); err != nil {
+		return err
+	}
+	defer s.start(producer)
+	if !reaches(payoutBacklog/ordersPerParcel, "SELECT count(DISTINCT ordering_key) FROM inbox_stored WHERE consumer = '"+payout+"'") {
+		return errors.New("the intake has not stored a backlog")
+	}
+	if _, err := s.inbox().Resume(ctx, payout); err != nil {
+		return err
+	}
+	if !reaches(payoutBacklog/2, "SELECT count(*) FROM effects WHERE consumer = '"+payoutEnd+"'") {
+		return errors.New("payout has not processed its backlog")
+	}
 	return nil
 }
 

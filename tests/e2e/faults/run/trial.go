@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
@@ -73,6 +74,8 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 			return nil, err
 		}
 		work = func() ([]violation, error) { return nil, t.roll(ctx, place) }
+	} else if _, err := place.inbox().Pause(ctx, inbox.Pause{Name: payout}); err != nil { // until fillSlots
+		return nil, err
 	}
 	place.start(producer, forwarder, consumer)
 	defer func() { err = errors.Join(err, place.finish(ctx, producer, forwarder, consumer)) }()
@@ -108,13 +111,16 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 		return nil, errors.Join(err, ctx.Err())
 	}
 	count.add(takeovers, 1)
+	if err := place.fillSlots(ctx); err != nil {
+		return nil, errors.Join(err, ctx.Err())
+	}
 	timed, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group errgroup.Group
 	group.Go(func() error {
 		defer cancel()
 		pause(timed, t.lasts)
-		return place.await(timed, enough)
+		return place.await(timed, payoutBacklog+enough)
 	})
 	for i := range uint64(2) {
 		h := &hand{site: place, Rand: t.random(1 + i), first: i == 0}
