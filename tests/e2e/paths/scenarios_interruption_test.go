@@ -21,7 +21,10 @@ var interruptionScenarios = []scenario{
 	{
 		name: "B6 B12 handler exceeds the ack deadline", handler: always[action](stallUnlessCanceled),
 		given: func(c *cell) {
-			c.broker.ackDeadline, c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, timeout, true
+			c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, true
+			if !c.path.throttled { // the deadline would apply only to the intake
+				c.broker.ackDeadline = timeout
+			}
 		},
 		want: outcome{states: "a retrying(1)"},
 	},
