@@ -115,6 +115,13 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 		b := newBench(t)
 		until := func() string { return b.column(t, `SELECT lease_until FROM inbox_messages`)[0] }
 		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
+			for _, statement := range []string{ // a single failed renewal must not cancel the handler
+				`CREATE TRIGGER fail BEFORE UPDATE ON inbox_messages BEGIN SELECT RAISE(ABORT, 'planned'); END`, `DROP TRIGGER fail`,
+			} {
+				_, err := b.db.Exec(statement)
+				require.NoError(t, err)
+				time.Sleep(20 * time.Second)
+			}
 			for range 3 {
 				before := until()
 				require.Eventually(t, func() bool { return until() > before }, time.Hour, 15*time.Second)

@@ -1,6 +1,7 @@
 package outbox_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -92,13 +93,22 @@ func TestC3_ClaimsCauseNoSerializationFailure(t *testing.T) {
 
 func TestC4_FailedCompletionIsRepeatedInATransaction(t *testing.T) {
 	t.Parallel()
-	db, _ := fixture.OpenPostgresDSN(t)
-	db.MustExec(`ALTER TABLE outbox_messages ADD CHECK (state <> 'forwarded' OR current_setting('enable_seqscan') = 'off')`)
-	store := fixture.NewOutbox(db)
-	n, err := store.Complete(t.Context(), []outboxstore.Lease{leaseNew(t, store, fixture.Entry("", 1))}, true)
-	require.NoError(t, err)
-	require.Equal(t, 1, n)
-	fixture.RequireForwarded(t, store)
+	const allowed = `(%sstate <> 'forwarded' OR current_setting('enable_seqscan') = 'off')`
+	for _, failure := range []string{
+		`ALTER TABLE outbox_messages ADD CHECK ` + fmt.Sprintf(allowed, ""),
+		// The commit fails after the statement has returned its rows.
+		`CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'planned'; END $$;
+		CREATE CONSTRAINT TRIGGER fail AFTER UPDATE ON outbox_messages INITIALLY DEFERRED
+		FOR EACH ROW WHEN (NOT ` + fmt.Sprintf(allowed, "NEW.") + `) EXECUTE FUNCTION fail()`,
+	} {
+		db, _ := fixture.OpenPostgresDSN(t)
+		db.MustExec(failure)
+		store := fixture.NewOutbox(db)
+		n, err := store.Complete(t.Context(), []outboxstore.Lease{leaseNew(t, store, fixture.Entry("", 1))}, true)
+		require.NoError(t, err)
+		require.Equal(t, 1, n)
+		fixture.RequireForwarded(t, store)
+	}
 }
 
 func TestC4_CompletionPassesAFullPool(t *testing.T) {

@@ -2,6 +2,7 @@ package statements
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
@@ -250,6 +253,18 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 			require.Equal(t, distinct(found), distinct(tx.run("retry.find_stored", 2, retries, "c", sqlrun.JSON(keys), sqlrun.JSON(ids))))
 			require.Equal(t, distinct(summary), distinct(tx.run("retry.summarize_stored", 2, retries, "c")))
 		})
+	})
+}
+
+// The lookup deletes processed retries, but must not keep trying to delete an accepted row.
+func TestB13_LookupEndsAtARowThatItCannotDelete(t *testing.T) {
+	rows := []row{{table: dedup, queue: "c", id: "m", state: "p"}, {table: stored, queue: "c", id: "m", state: "accepted", order: "k", at: -1}}
+	onEachDatabase(t, rows, func(t *testing.T, d database) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		kept, _, err := inboxstore.New(d.work).Behind(ctx, inbox.Postponed{Key: inbox.Key{Consumer: "c", MessageID: "next"}, OrderingKey: "k"})
+		require.NoError(t, err)
+		require.True(t, kept)
 	})
 }
 

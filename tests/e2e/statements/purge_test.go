@@ -32,8 +32,8 @@ func (d database) purge(t *testing.T, limit int) (changes []string) {
 }
 
 func TestA18_C11_PurgeOfEveryStateAndAge(t *testing.T) {
-	var rows []row
-	var want []string
+	rows := []row{{table: failures, queue: "c", id: "oldest", at: -60, failures: 1}}
+	want := expand("-failures:oldest")
 	queued := []string{"accepted", "leased", "processed", "dead"}
 	for table, states := range map[string][]string{dedup: {"a", "l", "p"}, stored: queued, outbox: queued, failures: {"failing"}} {
 		for _, state := range states {
@@ -50,7 +50,12 @@ func TestA18_C11_PurgeOfEveryStateAndAge(t *testing.T) {
 		}
 	}
 	for _, limit := range []int{2, 100} {
-		onEachDatabase(t, rows, func(t *testing.T, d database) { requireSame(t, want, d.purge(t, limit), limit) })
+		onEachDatabase(t, rows, func(t *testing.T, d database) {
+			n, err := inboxstore.New(d.work).Purge(t.Context(), inboxstore.Retention{Processed: 50 * time.Hour}, limit)
+			require.NoError(t, err)
+			require.Zero(t, n, "failure counts are kept as long as dead messages")
+			requireSame(t, want, d.purge(t, limit), limit)
+		})
 	}
 }
 

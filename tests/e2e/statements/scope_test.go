@@ -1,6 +1,7 @@
 package statements
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // neighbors returns a message of c in every state. The consumers b and d have the same IDs with swapped idempotency
@@ -255,6 +257,34 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 			})
 		}
 	})
+}
+
+func TestB4_MessageReturnsAfterItsFenceFails(t *testing.T) {
+	db := pool.Fresh(t, "sqlite")
+	_, err := db.Exec(`CREATE TRIGGER fail BEFORE UPDATE ON inbox_stored WHEN NEW.state = 'processed' BEGIN SELECT RAISE(ABORT, 'planned'); END`)
+	require.NoError(t, err)
+	store := inboxstore.New(uow.New(db.Beginner, db.Dialect))
+	_, err = store.AcceptOwn(t.Context(), envelope("m", "", ""))
+	require.NoError(t, err)
+	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Lease: time.Hour, MinRetry: time.Millisecond, Poll: 50 * time.Millisecond})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, subscriber.Close()) }()
+	messages, err := subscriber.Subscribe(t.Context(), "c")
+	require.NoError(t, err)
+	for range 2 {
+		select {
+		case msg := <-messages:
+			key, _ := inbox.KeyFrom(msg.Context(), "c", "m")
+			err := store.UnitOfWork().Do(msg.Context(), func(ctx context.Context) error {
+				_, err := store.TryBegin(ctx, key)
+				return err
+			})
+			msg.Nack()
+			require.ErrorContains(t, err, "planned")
+		case <-time.After(time.Minute):
+			t.Fatal("the message waits for its lease to expire")
+		}
+	}
 }
 
 func TestC1_DuplicatesMatchOnlyTheirTopicAndTenant(t *testing.T) {
