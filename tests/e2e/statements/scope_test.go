@@ -295,10 +295,10 @@ func TestC1_DuplicatesMatchOnlyTheirTopicAndTenant(t *testing.T) {
 				require.NoError(t, err)
 				return results[0].Seq
 			}
-			seqs := []int64{add("x", "1", "t", "k"), add("y", "1", "u", "k"), add("y", "2", "u", "l")}
-			require.Len(t, distinct(seqs), 3)
-			require.Equal(t, seqs, []int64{add("x", "1", "", ""), add("y", "1", "", ""), add("y", "2", "", "")})
-			require.Equal(t, seqs, []int64{add("z", "3", "t", "k"), add("z", "3", "u", "k"), add("z", "3", "u", "l")})
+			want := []int64{add("x", "1", "t", "k"), add("y", "1", "u", "k"), add("y", "2", "u", "l")}
+			require.Len(t, distinct(want), 3)
+			require.Equal(t, want, []int64{add("x", "1", "", ""), add("y", "1", "", ""), add("y", "2", "", "")})
+			require.Equal(t, want, []int64{add("z", "3", "t", "k"), add("z", "3", "u", "k"), add("z", "3", "u", "l")})
 		})
 	})
 }
