@@ -121,6 +121,7 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 				_, err := b.db.Exec(statement)
 				require.NoError(t, err)
 				time.Sleep(20 * time.Second)
+				require.NoError(t, msg.Context().Err())
 			}
 			for range 3 {
 				before := until()

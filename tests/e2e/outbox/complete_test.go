@@ -107,7 +107,7 @@ func TestC4_FailedCompletionIsRepeatedInATransaction(t *testing.T) {
 		n, err := store.Complete(t.Context(), []outboxstore.Lease{leaseNew(t, store, fixture.Entry("", 1))}, true)
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
-		fixture.RequireForwarded(t, store)
+		fixture.RequireRows(t, db, "outbox_messages WHERE state = 'forwarded'", 1)
 	}
 }
 

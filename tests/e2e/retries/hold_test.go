@@ -40,6 +40,11 @@ func (a *app) startOrdered(ackDeadline time.Duration, middlewares ...message.Han
 	if a.cfg.Retry.Aside != router.Off {
 		a.cfg.Retry.Aside, a.sub.OrderingKey = router.Auto, nil
 	}
+	return a.consumeOrdered(ackDeadline, middlewares...)
+}
+
+// consumeOrdered is like startOrdered, but changes no setting.
+func (a *app) consumeOrdered(ackDeadline time.Duration, middlewares ...message.HandlerMiddleware) *broker {
 	r, b := a.newRouter(), newBroker(a.t)
 	r.AddMiddleware(middlewares...)
 	closed, cancel := context.WithCancel(context.Background())
@@ -86,6 +91,23 @@ func TestB13_BlockedTopicLeavesItsBacklogInTheBroker(t *testing.T) {
 		require.Less(t, mostStored, int64(2*pause/ackDeadline*2), "one message is stored per half deadline")
 		require.Less(t, time.Since(began), pause*5/4, "the backlog is not delayed after the retry")
 	})
+}
+
+func TestB13_BlockedKeyWaitsWithoutHoldingItsTopic(t *testing.T) {
+	for _, aside := range []router.Switch{router.Auto, router.On} {
+		inMemory(t, func(t *testing.T, a *app) {
+			a.cfg.Retry.Aside, a.sub.OrderingKey = aside, func(*message.Message) string { return "key" }
+			runs := a.countRuns()
+			b := a.consumeOrdered(8 * time.Second)
+			a.fail(b, msg("a"))
+			sent := time.Now()
+			b.send(msg("a"), msg("b"))
+			require.Zero(t, time.Since(sent), "the acks' delay, by the fake clock")
+			require.EqualValues(t, 1, runs.Load(), "handler runs before the backoff has elapsed")
+			a.retry()
+			require.Equal(t, []string{"a", "b"}, a.finish())
+		})
+	}
 }
 
 func TestB13_DeadMessageUnblocksItsTopic(t *testing.T) {

@@ -8,6 +8,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 )
 
 // insertStep adds a step to a MySQL script, before the first step that contains keyword. Each step has a new snapshot, so
@@ -95,4 +98,19 @@ func TestA15_MySQLKeepsALeaseRenewedDuringATakeover(t *testing.T) {
 			require.Len(t, tx.query("SELECT 1 FROM inbox_messages", 1), kept)
 		})
 	}
+}
+
+// The trigger makes one delete of an expired lease change no row, as if its holder had released the lease first.
+func TestA15_TakeoverIsRepeatedIfItDeletesNoRow(t *testing.T) {
+	d := borrow(t, "sqlite")
+	d.insert(t, []row{{table: dedup, queue: "c", id: "m", state: "l", until: -1}})
+	d.try(t, func(tx transaction) {
+		tx.query("CREATE TABLE skips AS SELECT 1", 0)
+		tx.query(`CREATE TRIGGER skip BEFORE DELETE ON inbox_messages WHEN EXISTS (SELECT 1 FROM skips)
+			BEGIN DELETE FROM skips; SELECT RAISE(IGNORE); END`, 0)
+		outcome, err := inboxstore.New(d.work).TryBegin(tx.ctx, inbox.Key{Consumer: "c", MessageID: "m"})
+		require.NoError(t, err)
+		require.Equal(t, inbox.Fresh, outcome)
+		require.Empty(t, tx.query("SELECT 1 FROM skips", 1))
+	})
 }
