@@ -144,6 +144,9 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 	if v == nil {
 		return nil, errUnavailable
 	}
+	if !a.broker.newUUIDs && msg.UUID != idOf(msg) {
+		a.see("%s has the UUID %q", idOf(msg), msg.UUID)
+	}
 	act := v.action()
 	tx := a.recordTransaction(msg)
 	event := func() *message.Message {
