@@ -33,7 +33,7 @@ func newSubscriber(url, consumer string, inFlight int, quorum bool, logger water
 func (a assignment) queues() map[string]string {
 	placed := a.Topics + ".placed"
 	topics := map[string]string{billing: placed, ledger: placed, tracking: placed, observer: placed, mailing: a.Topics + ".charged"}
-	if !a.Rolling {
+	if !a.basic() {
 		topics[intake], topics[printing] = placed, a.Topics+".labeled"
 	}
 	return topics

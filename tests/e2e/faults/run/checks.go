@@ -26,8 +26,8 @@ type check struct {
 }
 
 // checks returns the checks of a run on RabbitMQ.
-func checks(e engine, rolling bool) []check {
-	all := slices.DeleteFunc(slices.Clone(consumers), func(name string) bool { return rolling && (name == labeling || name == payout) })
+func checks(e engine, basic bool) []check {
+	all := slices.DeleteFunc(slices.Clone(consumers), func(name string) bool { return basic && (name == labeling || name == payout) })
 	// The observer shows that the first copies of a key's orders reach the queues in the order
 	// of their numbers. Later copies are duplicates, which have no effect.
 	parcels := check{effectsInverted, true, inversions(fmt.Sprintf(`"key", floor(n / %d)`, ordersPerParcel), tracking, payout)}

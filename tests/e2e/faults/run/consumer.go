@@ -110,7 +110,7 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 	r.AddConsumerHandler(mailing, topics[mailing], subscribers[mailing], s.handler(mailing))
 	r.AddConsumerHandler(shipping, shipping, subscribers[shipping], s.handler(shipping))
 	r.AddConsumerHandler(tracking, topics[tracking], router.Configure(subscribers[tracking], s.trackingConfig(share)), s.handler(tracking))
-	if !s.Rolling {
+	if !s.basic() {
 		err := errors.Join(s.addLabeling(r, accepted, subscribers[printing], share), s.addPayout(r, accepted, subscribers[intake], share))
 		if err != nil {
 			return err

@@ -30,9 +30,12 @@ type assignment struct {
 	Clock                                       time.Duration // clock skew
 	Database                                    string        // key of engines; empty means Postgres
 	Quorum                                      bool          // the queues with a single active consumer are quorum queues
-	Rolling                                     bool          // omits labeling and payout, which earlier programs and schemas do not support
+	Rolling                                     bool          // the run includes an earlier release
 	Kafka                                       kafkaAssignment
 }
+
+// basic reports whether the run omits labeling and payout. They need the inbox, and a current program and schema.
+func (a assignment) basic() bool { return a.Rolling || variants[a.Broken].inboxOff }
 
 // roles maps each role to its main function, which calls ready after startup and runs until ctx is canceled.
 var roles = map[string]func(ctx context.Context, s *stack, ready func()) error{

@@ -32,6 +32,7 @@ func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {
 		violated string
 	}{
 		{"", 20 * time.Second, statusOK, "0 violations"},
+		{inboxOff, time.Minute, statusViolation, "VIOLATION: effect doubled"}, // ends at the violation
 		{recordedBefore, 5 * time.Second, statusViolation, "VIOLATION: effect lost: " + billing},
 		{staleOutput, 5 * time.Second, statusViolation, "VIOLATION: effect doubled: " + labeling},
 		{noThrottle, 5 * time.Second, statusViolation, "limit exceeded: " + payout},

@@ -70,8 +70,8 @@ func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
 		return s, err
 	}
 	common.History, common.Topics = s.history.file.Name(), s.topics
-	s.checks = checks(s.engine, common.Rolling)
-	if !common.Rolling {
+	s.checks = checks(s.engine, common.basic())
+	if !common.basic() {
 		if err := migrate.Throttle(ctx, s.db, s.dialect); err != nil {
 			return s, err
 		}

@@ -40,6 +40,9 @@ func trackingArguments(quorum bool) amqp091.Table {
 // must wait behind it.
 func (s *stack) trackingConfig(batch int) router.SubscriberConfig {
 	cfg := router.SubscriberConfig{Batch: batch, Retry: persistentRetry}
+	if s.inboxOff {
+		cfg.EnableInbox = router.On // ordering keys need it
+	}
 	if !s.noOrderingKey {
 		cfg.OrderingKey = parcelOf
 	}

@@ -63,7 +63,8 @@ func (t trial) run(ctx context.Context) int {
 func (t trial) try(ctx context.Context, count *counter) (found []violation, err error) {
 	clock := time.Duration(t.random(0).Int64N(int64(48*time.Hour))) - 24*time.Hour
 	_, _ = fmt.Fprintf(t.out, "faults: seed %d, %s, the clock of %s-2 is wrong by %s\n", t.seed, t.lasts, producer, clock.Round(time.Minute))
-	place, err := newSite(ctx, t, assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0, Rolling: t.before != ""})
+	common := assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0, Rolling: t.before != ""}
+	place, err := newSite(ctx, t, common)
 	defer func() { err = errors.Join(err, place.leave()) }()
 	if err != nil {
 		return nil, err
@@ -74,11 +75,23 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 			return nil, err
 		}
 		work = func() ([]violation, error) { return nil, t.roll(ctx, place) }
-	} else if _, err := place.inbox().Pause(ctx, inbox.Pause{Name: payout}); err != nil { // until fillSlots
-		return nil, err
+	}
+	if !common.basic() {
+		if _, err := place.inbox().Pause(ctx, inbox.Pause{Name: payout}); err != nil { // until fillSlots
+			return nil, err
+		}
 	}
 	place.start(producer, forwarder, consumer)
 	defer func() { err = errors.Join(err, place.finish(ctx, producer, forwarder, consumer)) }()
+	if !common.basic() {
+		if err := place.takeOver(ctx); err != nil {
+			return nil, errors.Join(err, ctx.Err())
+		}
+		count.add(takeovers, 1)
+		if err := place.fillSlots(ctx); err != nil {
+			return nil, errors.Join(err, ctx.Err())
+		}
+	}
 	if found, err = work(); err != nil {
 		return nil, err
 	}
@@ -107,13 +120,6 @@ const enough = 300
 // disturb injects faults for t.lasts and then until there are enough orders, because processes start slowly on a busy
 // machine. It returns early if it finds a violation.
 func (t trial) disturb(ctx context.Context, place *site, count *counter) (found []violation, err error) {
-	if err := place.takeOver(ctx); err != nil {
-		return nil, errors.Join(err, ctx.Err())
-	}
-	count.add(takeovers, 1)
-	if err := place.fillSlots(ctx); err != nil {
-		return nil, errors.Join(err, ctx.Err())
-	}
 	timed, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group errgroup.Group
