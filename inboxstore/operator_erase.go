@@ -276,7 +276,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 		seq, selected int64
 		metadata      *string // set for an unfinished message without a tenant
 	}
-	for last := (scanned{seq: math.MinInt64}); ; {
+	for last := (scanned{seq: -math.MaxInt64}); ; { // MinInt64 overflows if a driver writes it into $2::bigint
 		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePage}
 		if statement == "scan_messages" || statement == "scan_stored" {
 			args = []any{r.erasure.Tenant, last.seq, erasePage}

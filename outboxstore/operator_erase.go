@@ -156,7 +156,7 @@ func (x *eraser) byTenant(ctx context.Context) error {
 // tenantRows returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
 func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 	var candidates []erasable
-	for after := int64(math.MinInt64); after < math.MaxInt64; {
+	for after := int64(-math.MaxInt64); after < math.MaxInt64; { // MinInt64 overflows if a driver writes it into $1::bigint
 		end := int64(math.MaxInt64)
 		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
 			return nil, err

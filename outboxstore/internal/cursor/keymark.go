@@ -6,8 +6,9 @@ import (
 )
 
 const (
-	// NoKeyMark makes a statement search all sequence numbers.
-	NoKeyMark = math.MinInt64
+	// NoKeyMark makes a statement search all sequence numbers. It is not MinInt64, which overflows
+	// if a driver writes it into $1::bigint, because the cast binds before the sign.
+	NoKeyMark = -math.MaxInt64
 	// keyMarkLag is subtracted from a new mark, so that it includes the rows of most transactions
 	// that were still open.
 	keyMarkLag = 256
