@@ -8,8 +8,8 @@ import (
 //go:embed postgres sqlite mysql
 var files embed.FS
 
-// Postgres is the dialect for PostgreSQL 12 and later. It works with any driver whose errors have a
-// SQLState method, such as lib/pq and pgx.
+// Postgres is the dialect for PostgreSQL 12 and later. docs/databases.md#drivers-and-pgbouncer lists
+// the tested drivers.
 var Postgres = Dialect{
 	Name:       "postgres",
 	SQL:        sub("postgres"),
@@ -17,8 +17,8 @@ var Postgres = Dialect{
 	Classify:   classifyPostgres,
 }
 
-// SQLite is the dialect for SQLite 3.42 and later, with the driver modernc.org/sqlite. It also
-// classifies the errors of mattn/go-sqlite3, but that driver is not tested.
+// SQLite is the dialect for SQLite 3.42 and later. docs/databases.md#drivers-and-pgbouncer lists the
+// tested drivers.
 //
 // Open the database with _txlock=immediate, a busy timeout and WAL mode. Without _txlock=immediate,
 // a transaction that reads and then writes fails if another transaction wrote in between. The busy

@@ -37,8 +37,8 @@ const (
 // errors.
 func Connection(err error) bool {
 	var network net.Error
-	if errors.As(err, &network) && error(network) == context.DeadlineExceeded { //nolint:errorlint // errors.Is would also match a dial timeout
-		network = nil // context.DeadlineExceeded implements net.Error but is not a network failure
+	if errors.As(err, &network) && (error(network) == context.DeadlineExceeded || introspect.CodeOf(network).SQLite != 0) { //nolint:errorlint // errors.Is would also match a dial timeout
+		network = nil // these errors implement net.Error but are not network failures
 	}
 	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) ||
 		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
@@ -50,15 +50,7 @@ func Connection(err error) bool {
 // package mysqluow reject such statements.
 func Aborted(err error) bool {
 	var guard interface{ TransactionAborted() }
-	if errors.As(err, &guard) {
-		return true
-	}
-	var pgdriver interface{ Field(code byte) string }
-	if errors.As(err, &pgdriver) {
-		return pgdriver.Field('C') == "25P02"
-	}
-	var server interface{ SQLState() string }
-	return errors.As(err, &server) && server.SQLState() == "25P02"
+	return errors.As(err, &guard) || introspect.CodeOf(err).SQLState == "25P02"
 }
 
 // DiskFailure reports whether err means that the database's disk is full or failing. It supports
@@ -71,26 +63,21 @@ func Aborted(err error) bool {
 // A SQLite error must also mention "disk", because errors of other services have a Code method too,
 // and a code such as HTTP 522 would otherwise match.
 func DiskFailure(err error) bool {
-	var server interface{ SQLState() string }
-	if errors.As(err, &server) {
-		return (server.SQLState() == "53100" || server.SQLState() == "58030") && !strings.Contains(err.Error(), `"/PostgreSQL.`) && !strings.Contains(err.Error(), "pgsql_tmp")
+	code := introspect.CodeOf(err)
+	if code.SQLState != "" {
+		return (code.SQLState == "53100" || code.SQLState == "58030") && !strings.Contains(err.Error(), `"/PostgreSQL.`) && !strings.Contains(err.Error(), "pgsql_tmp")
 	}
-	if number := MySQLNumber(err); number != 0 {
-		return number == 1021 || number == 1114 && !temporaryTable(err)
+	if code.MySQL != 0 {
+		return code.MySQL == 1021 || code.MySQL == 1114 && !temporaryTable(err)
 	}
 	const ioError, full = 10, 13
-	code, cause := sqliteCode(err)
-	return (code == full || code == ioError) && strings.Contains(cause.Error(), "disk")
+	return (code.SQLite == full || code.SQLite == ioError) && strings.Contains(code.SQLiteError.Error(), "disk")
 }
 
-// classifyPostgres classifies err by its SQLSTATE, which lib/pq and pgx both expose through a
-// method. See https://www.postgresql.org/docs/current/errcodes-appendix.html
+// classifyPostgres classifies err by its SQLSTATE. See
+// https://www.postgresql.org/docs/current/errcodes-appendix.html
 func classifyPostgres(err error) Class {
-	var server interface{ SQLState() string }
-	if !errors.As(err, &server) {
-		return Other
-	}
-	switch code := server.SQLState(); {
+	switch code := introspect.CodeOf(err).SQLState; {
 	case code == "40001", code == "40P01":
 		return Retryable
 	case code == "26000", code == "0A000" && strings.Contains(err.Error(), "cached plan must not change result type"):
@@ -107,31 +94,12 @@ func classifyPostgres(err error) Class {
 	return Other
 }
 
-// sqliteCode returns the primary result code in err and the error that has it, or 0 if there is
-// none. modernc.org/sqlite exposes the code through a method, and mattn/go-sqlite3 through a field.
-func sqliteCode(err error) (code int, cause error) {
-	var engine interface {
-		error
-		Code() int
-	}
-	if errors.As(err, &engine) {
-		return engine.Code() & 0xff, engine
-	}
-	within(err, func(err error) (found bool) {
-		if code, found = introspect.SQLiteCode(err); found {
-			cause = err
-		}
-		return found
-	})
-	return code, cause
-}
-
 // classifySQLite classifies err by its primary result code. See https://www.sqlite.org/rescode.html
 func classifySQLite(err error) Class {
 	const (
 		generic, busy, locked, readOnly, ioError, full, cannotOpen = 1, 5, 6, 8, 10, 13, 14
 	)
-	switch code, _ := sqliteCode(err); code {
+	switch introspect.CodeOf(err).SQLite {
 	case busy, locked:
 		return Retryable
 	case readOnly, ioError, full, cannotOpen:

@@ -1,9 +1,7 @@
 package dialect
 
 import (
-	"errors"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
@@ -74,27 +72,11 @@ func Duplicate(err error) bool { return MySQLNumber(err) == mysqlDuplicate }
 
 // MySQLNumber returns the MySQL or MariaDB error number in err, or 0 if there is none.
 func MySQLNumber(err error) (number uint64) {
-	number, _ = introspect.MySQLNumber(err) // the router logs an unreadable driver at startup
-	return number
+	return introspect.CodeOf(err).MySQL // the router logs an unreadable driver at startup
 }
 
 // mysqlConnection reports whether err wraps the MySQL driver's ErrInvalidConn. Without importing
 // the driver, only its text identifies it.
 func mysqlConnection(err error) bool {
-	return within(err, func(err error) bool { return err.Error() == "invalid connection" })
-}
-
-// within reports whether fn returns true for err or for any error that it wraps. It replaces
-// errors.As for types that this package cannot import.
-func within(err error, fn func(error) bool) bool {
-	if err == nil {
-		return false
-	}
-	if fn(err) {
-		return true
-	}
-	if many, ok := err.(interface{ Unwrap() []error }); ok {
-		return slices.ContainsFunc(many.Unwrap(), func(one error) bool { return within(one, fn) })
-	}
-	return within(errors.Unwrap(err), fn)
+	return introspect.Within(err, func(err error) bool { return err.Error() == "invalid connection" })
 }

@@ -161,7 +161,8 @@ func (s *Store) Check(ctx context.Context) error {
 	case problem != "":
 		return errors.New("inboxstore: the table " + problem)
 	case busyTimeout <= 0:
-		return errors.New("inboxstore: SQLite's busy_timeout is 0, so concurrent writes fail instead of waiting for the lock; open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+		return errors.New("inboxstore: SQLite's busy_timeout is 0, so concurrent writes fail instead of waiting for the lock; " +
+			backend.Of(s.work).Spell("open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"))
 	case !slices.Contains([]string{"read uncommitted", "read committed", "repeatable read", "serializable"}, level):
 		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
@@ -147,8 +147,7 @@ func (e shortError) Unwrap() error { return e.error }
 // withDeadlockRemedy replaces the remedy of line if err is a deadlock.
 func withDeadlockRemedy(line logline.Info, err error) logline.Info {
 	const postgres, mysql = "40P01", 1213
-	var server interface{ SQLState() string }
-	if errors.As(err, &server) && server.SQLState() == postgres || dialect.MySQLNumber(err) == mysql {
+	if code := introspect.CodeOf(err); code.SQLState == postgres || code.MySQL == mysql {
 		line.Remedy = "If this deadlock repeats, make all handlers lock rows in a fixed order, for example by ID. A handler holds its row locks until its transaction ends."
 	}
 	return line

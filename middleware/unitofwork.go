@@ -16,6 +16,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
@@ -316,8 +317,8 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 	if storeFailed(err) || failed && op.Op == "begin" {
 		return true, false // the handler has not run
 	}
-	if failed && op.Op == "rollback" && wasCanceled(err) && !wasCanceled(op.Err) && u.responds(ctx) {
-		return false, true // drivers close the connection of a canceled statement
+	if failed && op.Op == "rollback" && (wasCanceled(err) || dialect.Aborted(err)) && !wasCanceled(op.Err) && u.responds(ctx) {
+		return false, true // drivers close the connection of a canceled statement, and bun's also that of an aborted transaction
 	}
 	lost := failed && dialect.Connection(op.Err) || u.work.Dialect().Classify(err) == dialect.Infrastructure
 	ping, cancel := context.WithTimeout(ctx, pingTimeout)
@@ -331,8 +332,7 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 // wasCanceled reports whether err is the result of a timeout or a cancellation.
 func wasCanceled(err error) bool {
 	const queryCanceled = "57014"
-	var server interface{ SQLState() string }
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.As(err, &server) && server.SQLState() == queryCanceled
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || introspect.CodeOf(err).SQLState == queryCanceled
 }
 
 // responds reports whether the database is reachable, even if the pool is full.

@@ -16,6 +16,7 @@ import (
 	"github.com/pressly/goose/v3"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 )
@@ -151,9 +152,8 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 // besides reports whether err means that another session changed the same index's catalog entry
 // concurrently. PostgreSQL reports this as an internal error.
 func besides(err error) bool {
-	var server interface{ SQLState() string }
-	return dialect.MySQLNumber(err) == duplicateIndex ||
-		errors.As(err, &server) && server.SQLState() == "XX000" && strings.Contains(err.Error(), "concurrently")
+	code := introspect.CodeOf(err)
+	return code.MySQL == duplicateIndex || code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently")
 }
 
 // buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive

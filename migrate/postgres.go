@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -82,11 +81,7 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 
 // timedOut reports whether err has the SQLSTATE of lock_timeout, statement_timeout or transaction_timeout.
 func timedOut(err error) bool {
-	var server interface{ SQLState() string }
-	if !errors.As(err, &server) {
-		return false
-	}
-	state := server.SQLState()
+	state := introspect.CodeOf(err).SQLState
 	return state == "55P03" || state == "57014" || state == "25P04"
 }
 

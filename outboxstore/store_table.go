@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
@@ -58,10 +59,9 @@ func (t *sqlTable) scoped(args ...any) []any {
 // the cause, because the insert skips duplicates without an error.
 func (t *sqlTable) explainNumber(err error) error {
 	const uniqueViolation = "23505"
-	var server interface{ SQLState() string }
 	// Check the constraint name too, because the violation could come from another table that a
 	// trigger writes to.
-	if t.sequenced && errors.As(err, &server) && server.SQLState() == uniqueViolation &&
+	if t.sequenced && introspect.CodeOf(err).SQLState == uniqueViolation &&
 		strings.Contains(err.Error(), t.db.Work().Dialect().Names().Rewrite(t.name()+"_pkey")) {
 		return fmt.Errorf("%w; %w", t.errStaleSequence(), err)
 	}

@@ -222,10 +222,9 @@ func (r *Router) writeCheck() string {
 }
 
 func rejectsWrites(err error) bool {
-	var postgres interface{ SQLState() string }
-	if errors.As(err, &postgres) {
+	if state := introspect.CodeOf(err).SQLState; state != "" {
 		const readOnly, notSupported = "25006", "0A000" // a standby does not support lib/pq's BEGIN READ WRITE
-		return postgres.SQLState() == readOnly || postgres.SQLState() == notSupported
+		return state == readOnly || state == notSupported
 	}
 	return dialect.ReadOnlyServer(err)
 }

@@ -208,8 +208,7 @@ func (r *Router) checkMySQLErrors(ctx context.Context) error {
 	if err == nil {
 		return rows.Close()
 	}
-	_, err = introspect.MySQLNumber(err)
-	return err
+	return introspect.CodeOf(err).Unreadable
 }
 
 // storeFeatures holds the optional interfaces of the inbox store, which [Inbox] does not require. A

@@ -86,5 +86,8 @@ func (a internalAPI) ExplainEngine(ctx context.Context, err error) error {
 	return engine.Explain(ctx, a.work.dialect, a.work.readText, err)
 }
 
+// Spell rewrites the connection parameters in a remedy for the driver; see [introspect.Driver.Spell].
+func (a internalAPI) Spell(remedy string) string { return a.work.spell(remedy) }
+
 // WaitsForPool reports whether a handler of the consumer is waiting for the pool's limit on transactions.
 func (a internalAPI) WaitsForPool(consumer string) bool { return a.work.gate.Waits(consumer) }

@@ -45,6 +45,7 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 		return each(ctx, conn, w.warnings, func(rows Rows) error {
 			var one Warning
 			err := rows.Scan(&one.Check, &one.Cause, &one.Remedy)
+			one.Remedy = w.spell(one.Remedy)
 			// The "schema" warning says that search_path could select the wrong outbox table. It
 			// does not apply if Names.Schema is set, because table names are then qualified.
 			if one.Check != "schema" || w.tables.query != "" {

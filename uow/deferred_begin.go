@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
 // begin starts the transaction. If the driver can send BEGIN with the first statement, begin only
@@ -24,7 +26,11 @@ func (t *ownTx) begin(ctx context.Context) (Conn, error) {
 }
 
 func (t *ownTx) txOptions() sql.TxOptions {
-	return sql.TxOptions{Isolation: t.level, ReadOnly: t.options.readOnly}
+	opts := sql.TxOptions{Isolation: t.level, ReadOnly: t.options.readOnly}
+	if t.level < sql.LevelSerializable && t.work.dialect.Name == dialect.SQLite.Name {
+		opts.Isolation = sql.LevelDefault // SQLite is always serializable, and a driver may reject a weaker level
+	}
+	return opts
 }
 
 // deferredConn is a transaction that sends BEGIN on first use. If that use is Query, as for the

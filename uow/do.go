@@ -216,9 +216,6 @@ func (t *ownTx) conclude(ctx context.Context, err error) error {
 			err = fault
 		}
 	}
-	if err == nil && t.session().HidesAbort() {
-		_, err = t.conn.Exec(ctx, "SELECT 1")
-	}
 	if err != nil {
 		return t.abort(ctx, t.session().WithConflict(err))
 	}

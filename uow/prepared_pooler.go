@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
 // ErrStatementsShared is returned by the stores' startup checks when a connection pooler would mix
@@ -120,6 +122,11 @@ func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
 		return false
 	}
 	defer func() { _ = conn.Close() }()
+	if pool.driver.Load().UnsafePrepared { // the connection has revealed the driver
+		s.avoid.Store(true)
+		s.known.Store(true)
+		return false
+	}
 	proved, err = shared(ctx, pool, conn.Conn)
 	if errors.Is(err, errBusy) {
 		return false
@@ -250,13 +257,4 @@ const (
 	resultChanged    = "0A000"
 )
 
-func state(err error) string {
-	if err == nil {
-		return ""
-	}
-	var server interface{ SQLState() string }
-	if errors.As(err, &server) {
-		return server.SQLState()
-	}
-	return ""
-}
+func state(err error) string { return introspect.CodeOf(err).SQLState }

@@ -76,6 +76,7 @@ type stdBeginner struct {
 	checkOut   checkOutFunc
 	reopen     func(*sql.DB) Beginner // returns an adapter with the same transaction type for another pool
 	pool       *watchedPool           // nil unless New has found the database to be PostgreSQL or MySQL
+	driver     *poolDriver
 	unprepared bool
 	pgx        bool
 	plain      bool // MySQL: statements run unprepared, which is also safe for Look
@@ -84,13 +85,13 @@ type stdBeginner struct {
 }
 
 func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutFunc, opts []SQLOption) stdBeginner {
-	b := stdBeginner{name: name, db: db, begin: begin, checkOut: checkOut, idle: &idle{db: db}}
+	b := stdBeginner{name: name, db: db, begin: begin, checkOut: checkOut, driver: driverOf(db), idle: &idle{db: db}}
 	for _, opt := range opts {
 		opt(&b)
 	}
 	if db != nil {
 		b.pgx = introspect.IsPGX(db.Driver()) // pgx manages prepared statements itself
-		if !b.pgx && !b.unprepared {
+		if !b.pgx && !b.unprepared && !b.driver.Load().UnsafePrepared {
 			b.statements = newStatements(db)
 		}
 	}
@@ -106,7 +107,7 @@ func (b stdBeginner) direct() stdBeginner {
 
 // watched returns a copy of b that recovers from half-open connections.
 func (b stdBeginner) watched(server halfopen.Server) stdBeginner {
-	b.pool = &watchedPool{db: b.db, checkOut: b.checkOut, gate: b.Gate(), ignoresContext: !b.pgx && !b.plain}
+	b.pool = &watchedPool{db: b.db, checkOut: b.checkOut, driver: b.driver, gate: b.Gate(), ignoresContext: !b.pgx && !b.plain}
 	if !b.plain {
 		b.pool.kind = halfopen.Listed
 	}
@@ -153,6 +154,9 @@ func (b stdBeginner) Ping(ctx context.Context) error {
 func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, err error) {
 	b.idle.begun.Add(1)
 	b.statements.prepare(ctx)
+	if b.driver.Load().KeepsFailedCommit {
+		return b.beginHeld(ctx, opts)
+	}
 	if b.pool == nil {
 		return b.beginOn(ctx, opts, nil)
 	}
@@ -181,7 +185,7 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 	unlink := context.AfterFunc(ctx, cancel)
 	tx, native, err := begin(own, &opts)
 	if !unlink() && err == nil {
-		_ = (&stdConn{tx: tx, release: cancel, watched: watched}).Rollback(ctx) // the cancellation takes precedence over its error
+		_ = (&stdConn{tx: tx, release: cancel, driver: b.driver.Load(), watched: watched}).Rollback(ctx) // the cancellation takes precedence over its error
 		err = ctx.Err()
 	}
 	if err != nil {
@@ -191,15 +195,15 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 		}
 		return nil, err
 	}
-	return &stdConn{tx: tx, native: native, release: cancel, pgx: b.pgx, opaque: b.plain, watched: watched, statements: b.statements}, nil
+	return &stdConn{tx: tx, native: native, release: cancel, driver: b.driver.Load(), pgx: b.pgx, opaque: b.plain, watched: watched, statements: b.statements}, nil
 }
 
-// Look runs a query outside a transaction. With pgx or MySQL, it sends the query directly. With
-// other drivers, it uses a prepared statement, or returns [errors.ErrUnsupported] if those are
-// disabled or unsafe. An unprepared query could take two round trips, which a pooler may send to
-// different server connections.
+// Look runs a query outside a transaction. With pgx, bun's driver or MySQL, it sends the query
+// directly. With other drivers, it uses a prepared statement, or returns [errors.ErrUnsupported] if
+// those are disabled or unsafe. An unprepared query could take two round trips, which a pooler may
+// send to different server connections.
 func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows, error) {
-	if b.pgx || b.plain {
+	if b.pgx || b.plain || b.driver.Load().UnsafePrepared {
 		return b.lookUnprepared(ctx, query, args)
 	}
 	if b.statements == nil || !b.statements.wait(ctx) {
@@ -232,11 +236,11 @@ func (b stdBeginner) Adopt(tx any) (Conn, error) {
 	switch tx := tx.(type) {
 	case *sql.Tx:
 		if tx != nil {
-			return &stdConn{tx: tx, native: tx, release: func() {}}, nil
+			return &stdConn{tx: tx, native: tx, release: func() {}, driver: b.driver.Load()}, nil
 		}
 	case *sqlx.Tx:
 		if tx != nil {
-			return &stdConn{tx: tx.Tx, native: tx, release: func() {}}, nil
+			return &stdConn{tx: tx.Tx, native: tx, release: func() {}, driver: b.driver.Load()}, nil
 		}
 	}
 	return nil, fmt.Errorf("%w: cannot join %T; pass an open *sql.Tx or *sqlx.Tx", ErrWrongType, tx)
@@ -246,9 +250,10 @@ type stdConn struct {
 	tx         *sql.Tx
 	native     any
 	release    context.CancelFunc
+	driver     *introspect.Driver
 	pgx        bool
 	opaque     bool         // only the library's statements are [halfopen.Listed]
-	watched    *watchedConn // nil for a joined transaction, and on SQLite
+	watched    *watchedConn // nil for a joined transaction, and on SQLite except after beginHeld
 	statements *statements  // nil for a joined transaction, which may belong to another *sql.DB
 }
 
@@ -265,6 +270,9 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 		c.statements.failed(query, stmt, err)
 	} else {
 		res, err = c.tx.ExecContext(ctx, query, args...)
+	}
+	if err == nil && c.driver.SkipsCanceled {
+		err = ctx.Err()
 	}
 	if err != nil {
 		return 0, mapEnded(err)
@@ -286,6 +294,11 @@ func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, e
 
 // Commit commits the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Commit(ctx context.Context) error {
+	if c.driver.HidesAbort {
+		if err := c.failIfAborted(ctx); err != nil {
+			return err
+		}
+	}
 	err := c.end(ctx, c.tx.Commit)
 	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
@@ -313,6 +326,9 @@ func (c *stdConn) end(ctx context.Context, send func() error) error {
 	}
 	if !watched {
 		return send()
+	}
+	if c.driver.KeepsFailedCommit {
+		return c.watched.endTx(c.thenRollBack(send))
 	}
 	return c.watched.endTx(send)
 }

@@ -20,6 +20,7 @@ import (
 type watchedPool struct {
 	db       *sql.DB
 	checkOut checkOutFunc
+	driver   *poolDriver
 	gate     *connpool.Gate
 	monitor  *halfopen.Monitor
 	kind     halfopen.Kind // of the application's statements
@@ -44,7 +45,9 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
-	if conn.native = nativeConn(conn.Conn); p.ignoresContext {
+	conn.native = nativeConn(conn.Conn)
+	p.driver.learn(conn.native)
+	if p.ignoresContext {
 		p.backends.add(conn.native)
 	}
 	conn.watch = p.monitor.Watch(ctx, conn)

@@ -14,11 +14,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// watchedConn is a connection of a [watchedPool].
+// watchedConn is a connection of a [watchedPool], or of [stdBeginner.beginHeld], which has no watch.
 type watchedConn struct {
 	*sql.Conn
 	extended *sqlx.Conn // nil unless the pool comes from [SQLX]
-	native   any        // the driver's connection, which is used only to find the socket
+	native   any        // the driver's connection, which is only inspected
 	watch    *halfopen.Watch
 	closing  sync.Mutex  // held during Close, which can wait for the server
 	inTx     atomic.Bool // a transaction is open; the goroutine that resets it closes the connection

@@ -198,5 +198,5 @@ func At(level sql.IsolationLevel) Option {
 // ReadOnly begins a read-only transaction. It has no effect on a nested Do.
 //
 // On SQLite opened with _txlock=immediate, a read-only transaction does not wait for writers,
-// provided that the driver honors the option. modernc.org/sqlite does.
+// provided that the driver honors the option. mattn/go-sqlite3 does not.
 func ReadOnly() Option { return func(o *options) { o.readOnly = true } }

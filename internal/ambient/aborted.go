@@ -21,13 +21,9 @@ type failure struct {
 	harmed atomic.Bool // a later call has failed because of it
 }
 
-// pgdriverError is an error of bun's PostgreSQL driver.
-type pgdriverError interface{ Field(code byte) string }
-
 // aborts reports whether err comes from PostgreSQL, and is not the result of an earlier failure.
 func aborts(err error) bool {
-	var server interface{ SQLState() string }
-	return (errors.As(err, &server) || errors.As(err, new(pgdriverError))) && !dialect.Aborted(err)
+	return introspect.CodeOf(err).SQLState != "" && !dialect.Aborted(err)
 }
 
 // ToleratedRemedy says how to continue after a failed statement.
@@ -50,15 +46,6 @@ func (s *Session) recovered() {
 	if last := s.failed.Load(); last != nil && !last.harmed.Load() {
 		s.failed.Store(nil)
 	}
-}
-
-// HidesAbort reports whether the transaction may be aborted although its commit would return nil. s may be nil.
-func (s *Session) HidesAbort() bool {
-	if s == nil {
-		return false
-	}
-	last := s.failed.Load()
-	return last != nil && errors.As(last.err, new(pgdriverError))
 }
 
 // Explain adds the failed statement to the error of an aborted transaction. s may be nil.

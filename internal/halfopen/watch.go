@@ -18,7 +18,7 @@ type Conn interface {
 }
 
 // Watch observes a connection from its checkout to its release. It costs one timer, unless the
-// connection is held for more than a second.
+// connection is held for more than a second. SetKind, Stop and Explain do nothing on a nil Watch.
 type Watch struct {
 	monitor *Monitor
 	ctx     context.Context
@@ -45,7 +45,12 @@ func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
 }
 
 // SetKind sets the kind of the following calls, and returns the previous kind. The default is [Opaque].
-func (w *Watch) SetKind(kind Kind) Kind { return Kind(w.kind.Swap(int32(kind))) }
+func (w *Watch) SetKind(kind Kind) Kind {
+	if w == nil {
+		return kind
+	}
+	return Kind(w.kind.Swap(int32(kind)))
+}
 
 // CloseOnCancel closes the socket if ctx is canceled before [Watch.Stop]. It is for the last call on the
 // connection. It has no effect during the first second of the watch, so it costs a short transaction nothing.
@@ -72,6 +77,9 @@ func (w *Watch) register() {
 
 // Stop ends the watch, which does not close the socket afterward.
 func (w *Watch) Stop() {
+	if w == nil {
+		return
+	}
 	w.timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -98,7 +106,7 @@ func (w *Watch) Closed() bool {
 
 // Explain replaces an error with [ErrUnresponsive] if the watch has closed the socket.
 func (w *Watch) Explain(err error) error {
-	if err != nil && w.Closed() {
+	if err != nil && w != nil && w.Closed() {
 		return ErrUnresponsive
 	}
 	return err

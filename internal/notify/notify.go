@@ -7,7 +7,6 @@ package notify
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/fnv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/ctxlink"
 )
@@ -189,6 +189,6 @@ func (n *Notifier) send(ctx context.Context, tokens []string) {
 // refused reports whether err has SQLSTATE class 0A (unsupported feature) or 42 (syntax or access
 // error), which a retry cannot fix.
 func refused(err error) bool {
-	var server interface{ SQLState() string }
-	return errors.As(err, &server) && (strings.HasPrefix(server.SQLState(), "0A") || strings.HasPrefix(server.SQLState(), "42"))
+	state := introspect.CodeOf(err).SQLState
+	return strings.HasPrefix(state, "0A") || strings.HasPrefix(state, "42")
 }

@@ -74,7 +74,8 @@ func (c *conn) see(err error) error {
 	if err == nil {
 		return nil
 	}
-	number, unreadable := introspect.MySQLNumber(err)
+	code := introspect.CodeOf(err)
+	number, unreadable := code.MySQL, code.Unreadable
 	c.noteFailover(number, err)
 	if !c.open || c.lost != nil {
 		return err

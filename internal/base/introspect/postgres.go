@@ -25,36 +25,15 @@ type PostgresConn struct {
 	Reader *bufio.Reader
 }
 
-// maxConnWrappers limits how many wrappers around a driver's connection, such as those of tracing
-// libraries, are unwrapped.
-const maxConnWrappers = 5
-
-// IsPGX reports whether the type of v belongs to pgx.
-func IsPGX(v any) bool { return strings.Contains(TypeOf(v).Package, "/jackc/pgx/") }
-
 // Postgres reads a connection of lib/pq or pgx, which can be wrapped. It returns nil for other drivers.
 func Postgres(conn any) (*PostgresConn, error) {
-	for range maxConnWrappers + 1 {
-		switch t := TypeOf(conn); {
-		case t.In("lib/pq"): // with the owner, because tracing libraries also have packages named pq
-			return readPQ(conn)
-		case IsPGX(conn) && t.Package != "github.com/jackc/pgx/stdlib": // v3 was never supported
-			return readPGX(conn)
-		}
-		conn = wrappedConn(conn)
+	switch found, inner := unwrapDriver[driver.Conn](conn); found {
+	case libPQ:
+		return readPQ(inner)
+	case pgx:
+		return readPGX(inner)
 	}
 	return nil, nil
-}
-
-// wrappedConn returns the first connection in the fields of wrapper, or nil.
-func wrappedConn(wrapper any) any {
-	for _, field := range structFields(wrapper) {
-		if field.Type().Implements(reflect.TypeFor[driver.Conn]()) {
-			conn, _ := nonNil[driver.Conn](field)
-			return conn
-		}
-	}
-	return nil
 }
 
 func readPQ(conn any) (_ *PostgresConn, err error) {
@@ -63,7 +42,7 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 	if _, missing := r.lookup(pid); missing {
 		pid = "processID" // older versions
 	}
-	c := &PostgresConn{PID: uint32(r.int(pid)), Socket: fieldAs[net.Conn](r, "c"), Reader: fieldAs[*bufio.Reader](r, "buf")}
+	c := &PostgresConn{PID: uint32(r.int(pid)), Socket: fieldAs[net.Conn](r, libPQ.socket), Reader: fieldAs[*bufio.Reader](r, "buf")}
 	if c.Execer, _ = conn.(driver.ExecerContext); c.Execer == nil || c.Socket == nil || c.Reader == nil {
 		r.fail("it has no socket, reader or ExecContext method")
 	}

@@ -1,6 +1,9 @@
 package introspect
 
-import "reflect"
+import (
+	"database/sql/driver"
+	"reflect"
+)
 
 // PostgresPID returns the process ID that a connection of lib/pq or pgx received when it was opened.
 // Unlike [Postgres], it also reads a connection that belongs to a pgx pool. It returns 0 if the ID is unknown.
@@ -13,9 +16,7 @@ func PostgresPID(conn any) (pid uint32, err error) {
 	if !c.Borrowed {
 		return c.PID, nil
 	}
-	for !IsPGX(conn) { // Postgres has found such a connection
-		conn = wrappedConn(conn)
-	}
+	_, conn = unwrapDriver[driver.Conn](conn)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	if backend, ok := nonNil[interface{ PID() uint32 }](callGetter(native.MethodByName("PgConn"))); ok {
 		pid = backend.PID()

@@ -1,6 +1,7 @@
 package introspect
 
 import (
+	"database/sql/driver"
 	"net"
 	"reflect"
 )
@@ -9,23 +10,12 @@ import (
 // wrapped. It returns nil for other drivers. It reads only fields that do not change after connecting.
 func Socket(conn any) (_ net.Conn, err error) {
 	defer recoverAs(&err, conn)
-	for range maxConnWrappers + 1 {
-		switch t := TypeOf(conn); {
-		case t.In("lib/pq"):
-			return socketAt(conn, "c")
-		case t.In("go-sql-driver/mysql"):
-			return socketAt(conn, "netConn")
-		case IsPGX(conn) && t.Package != "github.com/jackc/pgx/stdlib": // v3 was never supported
-			return socketAt(conn, "conn.pgConn.conn")
-		}
-		conn = wrappedConn(conn)
+	found, inner := unwrapDriver[driver.Conn](conn)
+	if found.socket == "" {
+		return nil, nil
 	}
-	return nil, nil
-}
-
-func socketAt(conn any, path string) (net.Conn, error) {
-	r := read(conn)
-	socket := fieldAs[net.Conn](r, path)
+	r := read(inner)
+	socket := fieldAs[net.Conn](r, found.socket)
 	return socket, r.err
 }
 

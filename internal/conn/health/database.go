@@ -2,9 +2,9 @@ package health
 
 import (
 	"context"
-	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
 type bypassKey struct{}
@@ -23,9 +23,8 @@ func BypassesPool(ctx context.Context) bool { return ctx.Value(bypassKey{}) != n
 
 // AtConnectionLimit reports whether the server rejected a connection because it has too many.
 func AtConnectionLimit(err error) bool {
-	var postgres interface{ SQLState() string }
-	if errors.As(err, &postgres) {
-		return postgres.SQLState() == "53300"
+	if state := introspect.CodeOf(err).SQLState; state != "" {
+		return state == "53300"
 	}
 	number := dialect.MySQLNumber(err)
 	return number == 1040 || number == 1203 || number == 1226

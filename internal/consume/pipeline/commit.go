@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -11,8 +12,7 @@ import (
 // MayCommitDespite reports whether a delivery succeeds although a write of [delivery.Delivery.BeforeCommit] has returned err.
 func MayCommitDespite(err error) bool {
 	const noActiveTransaction = "25P01"
-	var state interface{ SQLState() string }
-	if errors.Is(err, uow.ErrEnded) || errors.As(err, &state) && state.SQLState() == noActiveTransaction {
+	if errors.Is(err, uow.ErrEnded) || introspect.CodeOf(err).SQLState == noActiveTransaction {
 		return true // the handler has ended the transaction
 	}
 	// The message has left its row, or its payload is already stored or processed under the new ID.

@@ -6,6 +6,7 @@ import (
 	"regexp"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -23,12 +24,9 @@ func AfterSuccess(err error) error {
 
 func isUnusable(err error) bool {
 	const idleTimeout, transactionTimeout, terminated = "25P03", "25P04", "57P01"
-	var server interface{ SQLState() string }
-	if errors.As(err, &server) {
-		switch server.SQLState() {
-		case idleTimeout, transactionTimeout, terminated:
-			return true
-		}
+	switch introspect.CodeOf(err).SQLState {
+	case idleTimeout, transactionTimeout, terminated:
+		return true
 	}
 	// MySQL's driver fails the commit with the error of an earlier, canceled statement.
 	var op *uow.OpError

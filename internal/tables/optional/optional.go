@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -173,8 +174,7 @@ func Denied(err error) bool {
 	if number := dialect.MySQLNumber(err); number != 0 {
 		return number == tableDenied || number == columnDenied
 	}
-	var server interface{ SQLState() string }
-	return errors.As(err, &server) && server.SQLState() == insufficientPrivilege
+	return introspect.CodeOf(err).SQLState == insufficientPrivilege
 }
 
 // unavailableError matches [errors.ErrUnsupported]. It hides the driver's error, which callers

@@ -2,10 +2,10 @@ package sqlrun
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -45,11 +45,11 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 // final reports whether err is a server error that would also occur outside the shared transaction.
 func (r *Runner) final(err error) bool {
 	const transactionState, sessionEnded = "25", "57P0" // SQLSTATE prefixes
-	var server interface{ SQLState() string }
-	if !errors.As(err, &server) || r.work.Class(err) == dialect.Retryable {
+	state := introspect.CodeOf(err).SQLState
+	if state == "" || r.work.Class(err) == dialect.Retryable {
 		return false
 	}
-	return !strings.HasPrefix(server.SQLState(), transactionState) && !strings.HasPrefix(server.SQLState(), sessionEnded)
+	return !strings.HasPrefix(state, transactionState) && !strings.HasPrefix(state, sessionEnded)
 }
 
 // Sharing reports whether ctx carries a transaction that [Runner.Share] began.

@@ -1,9 +1,10 @@
 package storage
 
 import (
-	"errors"
 	"strings"
 	"unicode/utf16"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
 // RetryEscaped calls write with a text function that returns its argument unchanged. If the write
@@ -12,8 +13,7 @@ import (
 func RetryEscaped(write func(text func(string) string) error) error {
 	const untranslatable = "22P05"
 	err := write(func(text string) string { return text })
-	var server interface{ SQLState() string }
-	if errors.As(err, &server) && server.SQLState() == untranslatable {
+	if introspect.CodeOf(err).SQLState == untranslatable {
 		return write(EscapeASCII)
 	}
 	return err

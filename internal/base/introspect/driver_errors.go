@@ -1,0 +1,121 @@
+package introspect
+
+import (
+	"errors"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+)
+
+// Code is the database's code in an error. The fields of the other databases are zero.
+type Code struct {
+	SQLState string // PostgreSQL
+	MySQL    uint64 // the error number of MySQL or MariaDB
+	SQLite   int    // the primary result code
+
+	SQLiteError error // the error that has the result code
+	Unreadable  error // set if the MySQL driver's error type has changed
+}
+
+// CodeOf returns the code in failure or in an error that it wraps, whichever driver has reported it.
+func CodeOf(failure error) (code Code) {
+	if IsNil(failure) {
+		return code
+	}
+	code.SQLState = sqlState(failure)
+	code.MySQL, code.Unreadable = mysqlNumber(failure)
+	code.SQLite, code.SQLiteError = sqliteCode(failure)
+	return code
+}
+
+func sqlState(failure error) string {
+	var server interface{ SQLState() string } // lib/pq and pgx
+	if errors.As(failure, &server) && !IsNil(server) {
+		return server.SQLState()
+	}
+	var response interface{ Field(code byte) string } // bun
+	if errors.As(failure, &response) && !IsNil(response) {
+		return response.Field('C')
+	}
+	return ""
+}
+
+func sqliteCode(failure error) (code int, cause error) {
+	const primary = 0xff
+	var engine interface { // modernc and glebarez
+		error
+		Code() int
+	}
+	if errors.As(failure, &engine) && !IsNil(engine) {
+		return engine.Code() & primary, engine
+	}
+	Within(failure, func(err error) bool {
+		switch t := TypeOf(err); {
+		case declaring(t) == mattn && t.Name == "Error":
+			code = int(read(err).int("Code"))
+		case declaring(t) == ncruces:
+			v := reflect.ValueOf(err)
+			if !v.CanUint() { // an *Error instead of a bare code
+				v = callGetter(v.MethodByName("Code"))
+			}
+			if v.CanUint() {
+				code = int(v.Uint() & primary)
+			}
+		}
+		if code != 0 {
+			cause = err
+		}
+		return code != 0
+	})
+	return code, cause
+}
+
+// Within reports whether fn returns true for err or for any error that it wraps. It replaces
+// errors.As for types that the caller cannot import.
+func Within(err error, fn func(error) bool) bool {
+	if IsNil(err) {
+		return false
+	}
+	if fn(err) {
+		return true
+	}
+	if many, ok := err.(interface{ Unwrap() []error }); ok {
+		return slices.ContainsFunc(many.Unwrap(), func(one error) bool { return Within(one, fn) })
+	}
+	return Within(errors.Unwrap(err), fn)
+}
+
+var mysqlErrorText = regexp.MustCompile(`^Error ([0-9]{1,5})[ :]`)
+
+// mysqlNumber takes the number from the error's text, if possible, when the driver's error type is unreadable.
+func mysqlNumber(failure error) (number uint64, err error) {
+	if IsNil(failure) {
+		return 0, nil
+	}
+	defer recoverAs(&err, failure)
+	t := TypeOf(failure)
+	var field reflect.Value
+	if t.Name == "MySQLError" { // in any package, because forks of the driver have arbitrary import paths
+		field, _ = read(failure).lookup("Number")
+	}
+	switch {
+	case field.CanUint() && field.Uint() != 0:
+		return field.Uint(), nil
+	case !field.CanUint() && declaring(t) == mysql:
+		if match := mysqlErrorText.FindStringSubmatch(failure.Error()); match != nil {
+			number, _ = strconv.ParseUint(match[1], 10, 64)
+		}
+		if number != 0 || t.Name == "MySQLError" {
+			return number, unreadable(t, "it is not a MySQLError with an unsigned field Number")
+		}
+	}
+	if joined, ok := failure.(interface{ Unwrap() []error }); ok {
+		for _, inner := range joined.Unwrap() {
+			if number, err = mysqlNumber(inner); number != 0 || err != nil {
+				return number, err
+			}
+		}
+	}
+	return mysqlNumber(errors.Unwrap(failure))
+}

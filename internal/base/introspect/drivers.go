@@ -1,0 +1,116 @@
+package introspect
+
+import (
+	"database/sql/driver"
+	"reflect"
+	"strings"
+)
+
+// Driver describes the ways in which a SQL driver differs from the others. [CodeOf] reads its errors.
+type Driver struct {
+	// UnsafePrepared is set if the driver keeps a connection after a prepared statement has timed out. The
+	// next prepared statement on that connection then receives the late response.
+	UnsafePrepared bool
+	// HidesAbort is set if the driver reports the commit of an aborted transaction as a success.
+	HidesAbort bool
+	// KeepsFailedCommit is set if a connection returns to the pool with an open transaction after a failed commit.
+	KeepsFailedCommit bool
+	// SkipsCanceled is set if Exec can report success without running a statement whose context is canceled.
+	SkipsCanceled bool
+
+	socket   string            // the path of the connection's net.Conn; "" if the library does not close it
+	spelling *strings.Replacer // see [Driver.Spell]
+}
+
+var (
+	otherDriver = &Driver{}
+
+	libPQ = &Driver{socket: "c"}
+	pgx   = &Driver{socket: "conn.pgConn.conn"}
+	bun   = &Driver{UnsafePrepared: true, HidesAbort: true} // its read timeout ends a call on a half-open connection
+	mysql = &Driver{socket: "netConn"}
+
+	modernc  = &Driver{}
+	ncruces  = &Driver{}
+	glebarez = &Driver{KeepsFailedCommit: true, SkipsCanceled: true}
+	mattn    = &Driver{spelling: strings.NewReplacer(
+		"_pragma=busy_timeout(5000)", "_busy_timeout=5000",
+		"_pragma=journal_mode(WAL)", "_journal_mode=WAL",
+		"_pragma=synchronous(FULL)", "_synchronous=FULL",
+	)}
+)
+
+// declaring returns the driver that declares t.
+func declaring(t Type) *Driver {
+	switch {
+	case t.In("lib/pq"): // with the owner, because tracing libraries also have packages named pq
+		return libPQ
+	case t.inPGX() && t.Package != "github.com/jackc/pgx/stdlib": // v3 was never supported
+		return pgx
+	case t.In("bun/driver/pgdriver"):
+		return bun
+	case t.In("go-sql-driver/mysql"):
+		return mysql
+	case t.In("modernc.org/sqlite"):
+		return modernc
+	case t.In("ncruces/go-sqlite3"), t.In("ncruces/go-sqlite3/driver"), t.In("ncruces/go-sqlite3/internal/sqlite3_wrap"):
+		return ncruces
+	case t.In("glebarez/go-sqlite"):
+		return glebarez
+	case t.In("mattn/go-sqlite3"):
+		return mattn
+	}
+	return otherDriver
+}
+
+// IsPGX reports whether the type of v belongs to pgx.
+func IsPGX(v any) bool { return TypeOf(v).inPGX() }
+
+func (t Type) inPGX() bool { return strings.Contains(t.Package, "/jackc/pgx/") }
+
+// DriverOf describes a driver, which can be wrapped. The result is never nil.
+func DriverOf(d driver.Driver) (_ *Driver, recognized bool) {
+	found, _ := unwrapDriver[driver.Driver](d)
+	return found, found != otherDriver
+}
+
+// DriverOfConn is like [DriverOf] for a driver's connection.
+func DriverOfConn(conn any) *Driver {
+	found, _ := unwrapDriver[driver.Conn](conn)
+	return found
+}
+
+// Spell rewrites the connection parameters in a remedy for this driver. The remedy must spell SQLite's
+// parameters as modernc.org/sqlite does.
+func (d *Driver) Spell(remedy string) string {
+	if d.spelling == nil {
+		return remedy
+	}
+	return d.spelling.Replace(remedy)
+}
+
+// maxConnWrappers limits how many wrappers around a driver or its connection, such as those of tracing
+// libraries, are unwrapped.
+const maxConnWrappers = 5
+
+// unwrapDriver removes wrappers, which hold an I, until it finds a value of a recognized driver.
+func unwrapDriver[I any](v any) (_ *Driver, inner any) {
+	for range maxConnWrappers + 1 {
+		if found := declaring(TypeOf(v)); found != otherDriver {
+			return found, v
+		}
+		v = firstField[I](v)
+	}
+	return otherDriver, nil
+}
+
+// firstField returns the first I in the fields of wrapper, or nil.
+func firstField[I any](wrapper any) any {
+	for _, field := range structFields(wrapper) {
+		if field.Type().Implements(reflect.TypeFor[I]()) {
+			inner, _ := nonNil[I](field)
+			return inner
+		}
+	}
+	return nil
+}

@@ -1,0 +1,82 @@
+package uow
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"sync/atomic"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+)
+
+// This file compensates for the differences that [introspect.Driver] describes.
+
+// poolDriver describes the driver of a database/sql pool.
+type poolDriver struct {
+	atomic.Pointer[introspect.Driver]
+	settled atomic.Bool
+}
+
+// driverOf does not connect. db may be nil.
+func driverOf(db *sql.DB) *poolDriver {
+	d := new(poolDriver)
+	found, recognized := introspect.DriverOf(nil)
+	if db != nil {
+		found, recognized = introspect.DriverOf(db.Driver())
+	}
+	d.Store(found)
+	d.settled.Store(recognized)
+	return d
+}
+
+// learn identifies the driver by its connection, if the application's connector has hidden it.
+func (d *poolDriver) learn(native any) {
+	if !d.settled.Load() && native != nil {
+		d.Store(introspect.DriverOfConn(native))
+		d.settled.Store(true)
+	}
+}
+
+// spell returns a remedy with the connection parameters of the driver.
+func (w *UnitOfWork) spell(remedy string) string {
+	if std, ok := w.beginner.(stdBeginner); ok {
+		return std.driver.Load().Spell(remedy)
+	}
+	return remedy
+}
+
+// failIfAborted rolls back an aborted PostgreSQL transaction, and returns the server's error.
+func (c *stdConn) failIfAborted(ctx context.Context) error {
+	// The statement must return no rows. If the application has left rows open, the driver reads their
+	// remainder as this statement's response, and reads that response when the rows are closed.
+	_, err := c.tx.ExecContext(ctx, "SET LOCAL watermill_inbox.committing TO on")
+	if err != nil {
+		_ = c.Rollback(ctx) // fails if the driver has closed the connection, which also rolls back
+	}
+	return mapEnded(err)
+}
+
+// beginHeld begins a SQLite transaction on a connection that stays checked out until after the commit.
+func (b stdBeginner) beginHeld(ctx context.Context, opts sql.TxOptions) (Conn, error) {
+	held, err := b.checkOut(ctx)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := b.beginOn(ctx, opts, held)
+	if err != nil {
+		_ = held.Close()
+	}
+	return conn, err
+}
+
+// thenRollBack returns send, followed by a rollback if it fails. SQLite keeps a transaction open if a deferred
+// constraint or a reader's lock rejects its commit, or if a late cancellation interrupts its rollback.
+func (c *stdConn) thenRollBack(send func() error) func() error {
+	return func() error {
+		err := send()
+		if err != nil && !errors.Is(err, sql.ErrTxDone) {
+			_, _ = c.watched.ExecContext(context.Background(), "ROLLBACK") // fails if SQLite has rolled back
+		}
+		return err
+	}
+}
