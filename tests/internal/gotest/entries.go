@@ -89,6 +89,7 @@ var entries = []entry{
 	kafkaSuites(services.NewestKafka),
 	kafkaScenarios(services.NewestKafka),
 	kafkaFaults(services.NewestKafka),
+	{name: "drivers", servers: []release{postgres("18"), mysql("8.4")}, dirs: []string{"tests/e2e/matrix/drivers", "tests/e2e/matrix/drivers/purego"}, tagged: true, overlap: true},
 	{name: "newest", servers: []release{rabbitMQ, redis, moto, postgres("18"), mysql("8.4")}, dirs: []string{"tests/e2e/brokers"}, files: "/newest_", tagged: true},
 	{name: "other", servers: []release{postgres("18"), rabbitMQ, mysql("8.4"), galera}, tagged: true},
 }
