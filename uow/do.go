@@ -69,7 +69,13 @@ func (t *tx) nest(ctx context.Context, fn func(context.Context) error, opts []Op
 // because adds ctx.Err() to a non-nil err if ctx is canceled. Some drivers report a canceled
 // statement only as a bad connection, which would hide the cause.
 func because(ctx context.Context, err error) error {
-	if ended := ctx.Err(); err != nil && ended != nil && !errors.Is(err, ended) {
+	if err == nil {
+		return nil
+	}
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 && ctx.Done() != nil && dialect.Connection(err) {
+		timeutil.Sleep(ctx, time.Second) // bun's driver sets the deadline on its socket, which can expire before ctx
+	}
+	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
 		return errors.Join(ended, err)
 	}
 	return err

@@ -57,8 +57,9 @@ type OpError struct {
 }
 
 func (e *OpError) Error() string {
+	const transactionAborted = "25P02" // from failIfAborted
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
-	if e.Op == "commit" && txmark.FailedCommit.MatchString(text) {
+	if e.Op == "commit" && (txmark.FailedCommit.MatchString(text) || state(e.Err) == transactionAborted) {
 		text += "; a statement failed but the callback returned nil: " + ambient.ToleratedRemedy
 	}
 	return text
