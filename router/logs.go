@@ -452,19 +452,19 @@ var (
 		Event:   "watermill_sql_wrapped",
 		Message: "WARNING: a wrapped watermill-sql subscriber has no Joiner",
 		Detail:  "The router cannot see whether the wrapper calls TxFromContext. If the wrapper lets the handler write to that transaction, a crash can lose those writes.",
-		Remedy:  "Set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3. If the wrapper does not use the transaction, you can instead add this event to SubscriberConfig.AcceptWarnings.",
+		Remedy:  "If the wrapper does not use the transaction, add this event to SubscriberConfig.AcceptWarnings. Otherwise set SubscriberConfig.Joiner to wmsqlv4.Joiner for watermill-sql/v4, or to wmsqluow.Joiner for v3. A Joiner requires the subscriber and the inbox to use the same database.",
 	}
 	logHandlerNeedsJoiner = logline.Error{
 		Event:   "handler_needs_joiner",
 		Message: "Handler stopped because it needs a Joiner",
 		Detail:  "No write is lost, and the messages stay in their topic. Liveness fails, and Run returns this error.",
-		Remedy:  "Set SubscriberConfig.Joiner, which requires transactional mode without Batch. If the handler writes to another database than the inbox's, set SubscriberConfig.EnableInbox to router.Off instead.",
+		Remedy:  "Set SubscriberConfig.Joiner, which requires transactional mode without Batch, and the same database for the subscriber and the inbox. If the handler writes to another database than the inbox's, set SubscriberConfig.EnableInbox to router.Off instead.",
 	}
 	logStoredMessageNeedsJoiner = logline.Error{
 		Event:   "stored_message_needs_joiner",
 		Message: "Stored message has no watermill-sql transaction",
 		Detail:  "The message comes from the inbox table, for example after a replay, so TxFromContext finds no transaction.",
-		Remedy:  "Set SubscriberConfig.Joiner, which provides a transaction for such messages. Then replay the message if it is dead.",
+		Remedy:  "If the subscriber and the inbox use the same database, set SubscriberConfig.Joiner, which provides a transaction for such messages. Then replay the message if it is dead.",
 	}
 )
 
