@@ -14,7 +14,10 @@ import (
 // This file connects a transaction to the session in which [Ambient] and the stores take turns. Only the
 // transactions on a pool with an ambient database have one.
 
-func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
+// hasAmbient includes a dry run, in which the goroutines of a handler still publish in its transaction.
+func (w *UnitOfWork) hasAmbient() bool {
+	return w.gate != nil && (w.gate.Ambient.Load() || w.gate.DryRun.Load())
+}
 
 // root returns the shared transaction of which t is a part, or t.
 func (t *tx) root() *tx { return cmp.Or(t.whole, t) }
