@@ -9,8 +9,10 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -252,6 +254,8 @@ type PublisherConfig struct {
 // A duplicate is not an error, unless its payload differs from the stored message. Publish then
 // returns [outboxstore.ErrConflict].
 //
+// The publisher logs a lost context, and takes part in a dry run, as [outboxstore.Store.Publisher] does.
+//
 // The publisher is safe for concurrent use if the messages belong to different units of work. Its
 // Close method does nothing.
 func NewPublisher(store Acceptor, cfg PublisherConfig) (message.Publisher, error) {
@@ -304,11 +308,15 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 }
 
 func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, error) {
-	results, err := p.store.Accept(ctx, envelopes...)
-	if p.cfg.Own && errors.Is(err, uow.ErrNoTransaction) {
+	work := p.store.UnitOfWork()
+	switch _, err := work.Conn(ctx); {
+	case p.cfg.Own && errors.Is(err, uow.ErrNoTransaction):
+		backend.Of(work).ReportSeparateCommit(ctx)
 		return p.store.AcceptOwn(ctx, envelopes...)
+	case err != nil && lostcontext.Report(ctx, work, err):
+		return p.store.AcceptOwn(context.WithoutCancel(ctx), envelopes...)
 	}
-	return results, err
+	return p.store.Accept(ctx, envelopes...)
 }
 
 // Close does nothing, because the publisher holds no resources.

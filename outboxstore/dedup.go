@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
@@ -79,6 +80,8 @@ func (r *Result) applyMark(m mark) {
 // envelopes and returns one result for each, in the same order. It returns [uow.ErrNoTransaction]
 // if ctx has no unit of work. All envelopes are validated before any is written; see [ErrInvalid].
 //
+// Append logs a lost context as [Store.Publisher] does, but it also fails in a dry run.
+//
 // An envelope is a duplicate if the outbox has a message with the same topic and ID, or with the
 // same tenant and idempotency key. A duplicate is not an error: its result is [AlreadyEnqueued] and
 // contains the stored message. The same applies to an envelope that duplicates an earlier envelope
@@ -100,6 +103,7 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 
 func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, error) {
 	if _, err := d.db.Work().Conn(ctx); err != nil {
+		lostcontext.Report(ctx, d.db.Work(), err)
 		return nil, err
 	}
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -143,6 +144,7 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	}
 	conn, err := m.work.Conn(ctx)
 	if err != nil {
+		lostcontext.Report(ctx, m.work, err)
 		return nil, err
 	}
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))

@@ -9,9 +9,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -25,7 +25,8 @@ type PublisherConfig struct {
 	Describe func(e *Envelope)
 	// AutoCommit makes Publish insert its messages in one new transaction if none of their contexts
 	// has a transaction. In a handler or a Do callback, a message without that context still fails
-	// with [uow.ErrNoTransaction]. See docs/outbox.md#publishing-with-or-without-a-transaction.
+	// with [uow.ErrNoTransaction], except in a dry run. See
+	// docs/outbox.md#publishing-with-or-without-a-transaction.
 	AutoCommit bool
 }
 
@@ -37,6 +38,11 @@ type PublisherConfig struct {
 // context comes from [Store.Collect]. Publish then buffers the message for a later insert. Handlers
 // in leased mode, which run outside a transaction, get such a context. See also
 // [PublisherConfig.AutoCommit].
+//
+// If a message lacks the context of its handler or Do callback, Publish fails and logs the event
+// context_lost with the call site. The same applies if the context's transaction has ended or belongs to
+// another unit of work. If the store's pool has an ambient database with [uow.DryRun], Publish
+// commits such a message separately instead of failing.
 //
 // Publish returns [ErrConflict] if the outbox has a message with the same topic and ID but a
 // different payload, or with the same idempotency key but a different topic. It also returns
@@ -99,39 +105,85 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	if p.autoCommit && len(all) > 0 && !slices.ContainsFunc(all, p.inTransaction) {
 		return p.commit(topic, all)
 	}
-	conns := make([]uow.Conn, len(all))
-	collectors := make([]*collector, len(all))
-	for i, e := range all {
-		var err error
-		conns[i], err = p.store.UnitOfWork().Conn(e.Message.Context())
-		if errors.Is(err, uow.ErrNoTransaction) {
-			if collectors[i] = collectorOf(e.Message.Context(), p.store.UnitOfWork()); collectors[i] != nil {
-				err = collectors[i].open()
-			}
-		}
-		if errors.Is(err, uow.ErrNoTransaction) {
-			err = fmt.Errorf("the message's context has no transaction; create the message with message.NewMessageWithContext, passing the context of the Do callback or of the handler's message: %w", err)
-		}
-		if err != nil {
-			return fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
-		}
+	to, err := p.destinations(topic, all)
+	if err != nil {
+		return err
 	}
 	for from := 0; from < len(all); {
-		to := from + 1
-		for to < len(all) && conns[to] == conns[from] && collectors[to] == collectors[from] {
-			to++
+		end := from + 1
+		for end < len(all) && to[end] == to[from] {
+			end++
 		}
-		if c := collectors[from]; c != nil {
-			c.add(all[from:to])
-			from = to
-			continue
-		}
-		if err := stage(groupContext(all[from]), p.store, all[from:to]); err != nil {
+		if err := p.write(to[from], all[from:end]); err != nil {
 			return err
 		}
-		from = to
+		from = end
 	}
 	return nil
+}
+
+// destination is the transaction or the buffer of a message. The zero value stands for the separate
+// transaction of a dry run.
+type destination struct {
+	conn   uow.Conn
+	buffer *collector
+}
+
+// destinations returns the destination of each message.
+func (p publisher) destinations(topic string, all []Envelope) ([]destination, error) {
+	to, dryRun := make([]destination, len(all)), false
+	for i, e := range all {
+		ctx := e.Message.Context()
+		var err error
+		if to[i], err = p.destinationOf(ctx); err == nil || dryRun {
+			continue
+		}
+		err = fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
+		if slices.ContainsFunc(all, p.inTransaction) { // this identifies a unit of work in any goroutine
+			dryRun = backend.Of(p.store.UnitOfWork()).ReportLostPublish(ctx, err)
+		} else {
+			dryRun = lostcontext.Report(ctx, p.store.UnitOfWork(), err)
+		}
+		if !dryRun {
+			return nil, err
+		}
+	}
+	return to, nil
+}
+
+// destinationOf returns the zero value with any error.
+func (p publisher) destinationOf(ctx context.Context) (destination, error) {
+	conn, err := p.store.UnitOfWork().Conn(ctx)
+	if !errors.Is(err, uow.ErrNoTransaction) {
+		return destination{conn: conn}, err
+	}
+	buffer := collectorOf(ctx, p.store.UnitOfWork())
+	if buffer == nil {
+		return destination{}, fmt.Errorf("the message's context has no transaction; create the message with message.NewMessageWithContext, passing the context of the Do callback or of the handler's message: %w", err)
+	}
+	if err := buffer.open(); err != nil {
+		return destination{}, err
+	}
+	return destination{buffer: buffer}, nil
+}
+
+// write inserts or buffers messages that have the same destination.
+func (p publisher) write(to destination, group []Envelope) error {
+	ctx := group[0].Message.Context()
+	var err error
+	switch {
+	case to.buffer != nil:
+		err = to.buffer.add(group)
+	case to.conn != nil:
+		err = stage(groupContext(group[0]), p.store, group)
+	default:
+		return p.commitLost(group)
+	}
+	// The handler can return while another of its goroutines is publishing.
+	if err != nil && lostcontext.Report(ctx, p.store.UnitOfWork(), err) {
+		return p.commitLost(group)
+	}
+	return err
 }
 
 // groupContext returns the context with which to insert first and the messages after it. They must not
@@ -190,32 +242,26 @@ func (p publisher) inTransaction(e Envelope) bool {
 
 // commit inserts messages whose contexts have no transaction, in one new transaction.
 func (p publisher) commit(topic string, all []Envelope) error {
-	if slices.ContainsFunc(all, mayHaveLostContext) && calledInUnitOfWork() {
-		return fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
-			"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
+	mayBeLost := func(e Envelope) bool { return lostcontext.Possible(e.Message.Context()) }
+	if !slices.ContainsFunc(all, mayBeLost) || !lostcontext.InUnitOfWork() {
+		return p.commitIn(groupContext(all[0]), all)
 	}
-	return p.store.UnitOfWork().Do(groupContext(all[0]), func(ctx context.Context) error {
+	err := fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
+		"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
+	if backend.Of(p.store.UnitOfWork()).ReportLostPublish(all[0].Message.Context(), err) {
+		return p.commitLost(all)
+	}
+	return err
+}
+
+// commitLost commits the messages that a dry run has reported. It ignores cancellation, because most
+// transports cancel the context of a handler that has ended.
+func (p publisher) commitLost(all []Envelope) error {
+	return p.commitIn(uow.Detach(context.WithoutCancel(groupContext(all[0]))), all)
+}
+
+func (p publisher) commitIn(ctx context.Context, all []Envelope) error {
+	return p.store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
 		return stage(ctx, p.store, all)
 	}, uow.Retry(sqlrun.Retries))
-}
-
-// mayHaveLostContext reports whether the message's context derives neither from uow.Detach of a
-// transaction nor from a leased handler.
-func mayHaveLostContext(e Envelope) bool {
-	ctx := e.Message.Context()
-	return ctx.Value(txmark.Carried{}) == nil && delivery.HandlingIn(ctx).Mode != delivery.InLease
-}
-
-// calledInUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
-// Do or Join. The call stack is the only evidence of that when the context was not passed on.
-func calledInUnitOfWork() bool {
-	for function := range introspect.Callers {
-		switch function {
-		case "uow.(*tx).finish": // runs the AfterCommit callbacks
-			return false
-		case "uow.(*UnitOfWork).Do", "uow.(*UnitOfWork).Join", "middleware.(*hold).run":
-			return true
-		}
-	}
-	return false
 }

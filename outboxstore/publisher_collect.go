@@ -72,13 +72,18 @@ func (c *collector) open() error {
 	return nil
 }
 
-// add buffers copies of the envelopes, so that later changes by the caller do not affect them.
-func (c *collector) add(envelopes []Envelope) {
+// add buffers copies of the envelopes, so that later changes by the caller do not affect them. It
+// returns [uow.ErrEnded] if the handler has finished since the call of open.
+func (c *collector) add(envelopes []Envelope) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.closed {
+		return uow.ErrEnded
+	}
 	for _, e := range envelopes {
 		c.buffer = append(c.buffer, buffered{envelope: e.copy()})
 	}
+	return nil
 }
 
 func (c *collector) end() []buffered {

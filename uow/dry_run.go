@@ -10,6 +10,9 @@ import (
 // remedy. Every call runs on the pool, so its writes are not rolled back with the unit of work.
 // On SQLite, every call fails.
 //
+// The option also applies to the outbox's publishers on the same pool. They log a message that lacks
+// its handler's context, and commit it separately instead of failing.
+//
 // A dry run cannot see every difference. See docs/repositories.md#dry-run.
 func DryRun() AmbientOption { return func(o *ambient.Options) { o.DryRun = true } }
 

@@ -18,6 +18,14 @@ type Logger struct {
 // LostContext logs a call that lacks the context of its unit of work.
 func (l Logger) LostContext(ctx context.Context, site string) { l.once(ctx, logContextLost, site, nil) }
 
+// Refusal logs a call that is refused because of its context, or that only a dry run allows.
+func (l Logger) Refusal(ctx context.Context, refusal *Refusal, dryRun bool) {
+	if dryRun {
+		l.once(ctx, logNotAtomic, "", nil)
+	}
+	l.once(ctx, logContextLost, refusal.Site, refusal.Reason)
+}
+
 // once writes line. site and cause are optional.
 func (l Logger) once(ctx context.Context, line logline.Advisory, site string, cause error) {
 	if !l.Gate.FirstAt(line.Event + site) {

@@ -71,10 +71,7 @@ func (r Router) reject(ctx context.Context, err error) (Scope, error) {
 	if !refused {
 		return Scope{}, err
 	}
-	if r.DryRun {
-		r.Log.once(ctx, logNotAtomic, "", nil)
-	}
-	if r.Log.once(ctx, logContextLost, refusal.Site, refusal.Reason); r.DryRun || r.LogOnly {
+	if r.Log.Refusal(ctx, refusal, r.DryRun); r.DryRun || r.LogOnly {
 		return Scope{}, nil
 	}
 	return Scope{}, refusal.enforce(ctx)

@@ -1,11 +1,9 @@
 package ambient
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
 	"errors"
-	"log"
 	"os"
 	"regexp"
 	"slices"
@@ -197,9 +195,7 @@ func TestA29_DryRunLogsInSharedTransactions(t *testing.T) {
 
 // Without a handler, the lines go to the default logger, so this test cannot run in parallel.
 func TestA29_DryRunLogsOutsideHandlers(t *testing.T) {
-	var out bytes.Buffer
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&out)
+	out := captureDefaultLog(t)
 	s := newStage(t, "pgx", "dry run")
 	logged := func(err error) string {
 		defer out.Reset()

@@ -1,0 +1,44 @@
+// Package lostcontext detects a publish that lacks the context of its handler or Do callback.
+package lostcontext
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Report logs context_lost if that explains err, the error of a publish with ctx on work. It
+// reports whether it did so in a dry run, in which a publisher commits the message separately.
+//
+// The context is lost if its transaction has ended or belongs to another unit of work, or if a
+// handler or Do callback has replaced it.
+func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) {
+	api := backend.Of(work)
+	lost := errors.Is(err, uow.ErrEnded) || api.HasUnusableTransaction(ctx) || Possible(ctx) && InUnitOfWork()
+	return lost && api.ReportLostPublish(ctx, err)
+}
+
+// Possible reports whether ctx derives neither from a transaction, from uow.Detach of a
+// transaction, nor from a leased handler.
+func Possible(ctx context.Context) bool {
+	return ctx.Value(txmark.Carried{}) == nil && delivery.HandlingIn(ctx).Mode != delivery.InLease
+}
+
+// InUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
+// Do or Join. The call stack is the only evidence of that when the context was not passed on.
+func InUnitOfWork() bool {
+	for function := range introspect.Callers {
+		switch function {
+		case "uow.(*tx).finish": // runs the AfterCommit callbacks
+			return false
+		case "uow.(*UnitOfWork).Do", "uow.(*UnitOfWork).Join", "middleware.(*hold).run":
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,32 @@
+package uow
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+)
+
+// This file lets the stores' publishers report a lost context, and take part in a dry run.
+
+// HasUnusableTransaction reports whether the transaction in ctx has ended or belongs to another unit of work.
+func (a internalAPI) HasUnusableTransaction(ctx context.Context) bool {
+	_, err := a.work.open(ctx)
+	return err != nil && innermost(ctx) != nil
+}
+
+// memorySites records the logged call sites of the units of work in memory, which have no gate.
+var memorySites = connpool.Unknown()
+
+// ReportLostPublish logs context_lost for the current call site. It reports whether the pool has an
+// ambient database with [DryRun].
+func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun bool) {
+	gate := cmp.Or(a.work.gate, memorySites)
+	dryRun = gate.DryRun.Load()
+	ambient.Logger{Gate: gate}.Refusal(ctx, ambient.Refuse(cause), dryRun)
+	return dryRun
+}
+
+// ReportSeparateCommit logs context_lost if a handler is about to commit without its context, as Do does.
+func (a internalAPI) ReportSeparateCommit(ctx context.Context) { a.work.lostContext(ctx) }
