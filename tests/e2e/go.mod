@@ -8,6 +8,7 @@ require (
 )
 
 require (
+	entgo.io/ent v0.14.6
 	github.com/ThreeDotsLabs/watermill v1.5.2
 	github.com/ThreeDotsLabs/watermill-amqp/v2 v2.1.3
 	github.com/ThreeDotsLabs/watermill-sql/v3 v3.1.0

@@ -1,8 +1,10 @@
-// Package entuow runs the queries of an ent client in the transaction of a unit of work. Start with
-// [Driver].
+// Package entuow runs the queries of an ent client in the transaction of a unit of work.
 //
 // It is a separate module so that only its users depend on ent. Use the same version for this
 // module and the library.
+//
+// Deprecated: This package can lose or repeat writes; see [Driver]. Open ent on [uow.Ambient]
+// instead, as the example does.
 package entuow
 
 import (
@@ -35,9 +37,16 @@ import (
 // the savepoint. Its Commit releases the savepoint, and the writes commit with the enclosing
 // transaction. The options of Client.BeginTx are ignored in that case.
 //
-// That Rollback also undoes writes that did not go through the client. Without Commit or Rollback,
-// the writes commit with the enclosing transaction. Outside a unit of work, Client.Tx starts a
-// plain ent transaction, in which the outbox cannot publish.
+// Without Commit or Rollback, the writes commit with the enclosing transaction. Outside a unit of
+// work, Client.Tx starts a plain ent transaction, in which the outbox cannot publish.
+//
+// Driver has none of the protections of [uow.Ambient]:
+//
+//   - Rollback also undoes the writes and messages that were made outside the ent transaction since
+//     it began. The handler still succeeds, so they are lost without a warning.
+//   - A write without the handler's context commits separately, so a retry repeats it.
+//   - A call with the handler's context runs in its transaction even if drv has [uow.DryRun], and
+//     logs no dry run event.
 //
 // Do not wrap a handler's *sql.Tx in ent's own driver instead: Client.Tx and UpdateOne panic with
 // it. On SQLite, create drv with entsql.OpenDB("sqlite3", db) and a db from modernc.org/sqlite, not
@@ -45,6 +54,9 @@ import (
 //
 // A variable set with sql.WithVar stays on the connection after the transaction, as it does in
 // ent's own transactions. To set a tenant, use SET LOCAL instead.
+//
+// Deprecated: Driver can lose or repeat writes. Use entsql.OpenDB(dialect, uow.Ambient(work))
+// instead; see docs/repositories.md#ent.
 func Driver(work *uow.UnitOfWork, drv *entsql.Driver) dialect.Driver {
 	if drv == nil {
 		drv = entsql.OpenDB("", nil)

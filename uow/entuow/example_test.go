@@ -19,13 +19,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router" //nolint:depguard // the example is a complete program
 	"github.com/watermill-inbox/watermill-inbox/uow"
-	"github.com/watermill-inbox/watermill-inbox/uow/entuow"
 	"github.com/watermill-inbox/watermill-inbox/uow/entuow/testdata/ent" // your generated ent package
 )
 
-// This example is a complete service with one ent client. An order and its event commit atomically.
-// The handler fails once after writing and later receives a duplicate, yet the order is charged
-// only once.
+// This example is a complete service with one ent client on uow.Ambient, which replaces this package.
+// An order and its event commit atomically. The handler fails once after writing and later receives
+// a duplicate, yet the order is charged only once.
 func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	check(err)
@@ -39,7 +38,8 @@ func Example() {
 
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	outbox := outboxstore.New(work)
-	client := ent.NewClient(ent.Driver(entuow.Driver(work, entsql.OpenDB("sqlite3", db))))
+	client := ent.NewClient(ent.Driver(entsql.OpenDB("sqlite3", uow.Ambient(work))))
+	defer client.Close()
 	check(client.Schema.Create(ctx))
 
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
