@@ -139,7 +139,7 @@ func (c turnConn) Query(ctx context.Context, query string, args ...any) (result 
 		if err != nil {
 			return nil, err
 		}
-		r := &turnRows{Rows: rows, closed: make(chan struct{})}
+		r := &turnRows{Rows: rows, closed: make(chan struct{}), dryRun: c.t.work.gate.DryRun.Load()}
 		result = r
 		return r, nil
 	})
@@ -152,6 +152,7 @@ type turnRows struct {
 	closed chan struct{}
 	once   sync.Once
 	err    error // for Close, if Next has closed the rows
+	dryRun bool
 }
 
 func (r *turnRows) Next() bool {
@@ -178,6 +179,9 @@ func (r *turnRows) Yield(ctx context.Context) error {
 	case <-r.closed:
 		return nil
 	default:
+	}
+	if r.dryRun { // a goroutine that is still publishing must not fail a handler that has returned
+		ctx = context.WithoutCancel(ctx)
 	}
 	select {
 	case <-r.closed:

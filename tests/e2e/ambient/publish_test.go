@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -272,4 +273,21 @@ func TestA29_InboxPublisherWithOwnLogsALostContext(t *testing.T) {
 		require.Equal(t, "context_lost", findings(t, log.String()))
 		require.Contains(t, log.String(), site)
 	})
+}
+
+// The handler returns while a goroutine reads the result of an insert, as Publish does.
+func TestA29_DryRunWaitsForTheRowsOfAStore(t *testing.T) {
+	t.Parallel()
+	s := newStage(t, "pgxpool", "dry run")
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
+		rows := must(must(s.work.StoreConn(ctx)).Query(ctx, insert("a")+" RETURNING 1"))
+		reading.Go(func() {
+			time.Sleep(50 * time.Millisecond) // a slow reader
+			assert.NoError(t, rows.Close())
+		})
+		return nil
+	}))
+	require.Equal(t, []string{"a"}, s.committed(t))
 }
