@@ -31,6 +31,6 @@
 //     replaying messages.
 //   - [github.com/watermill-inbox/watermill-inbox/inbox] defines the keys and errors that stores
 //     and middlewares share.
-//   - The packages under uow adapt pgx, MySQL, ent and watermill-sql.
+//   - The packages under uow adapt pgx, MySQL and watermill-sql.
 //   - The command cmd/watermill-inbox migrates, checks and operates the tables.
 package watermillinbox

@@ -54,7 +54,8 @@ type SubscriberConfig struct {
 	// watermill-amqp/v3 sets in the metadata.
 	Redelivered func(*message.Message) bool
 	// Joiner runs the handler in the subscriber's transaction, which the subscriber commits. For
-	// example, use wmsqluow.Joiner with watermill-sql.
+	// example, use wmsqluow.Joiner with watermill-sql. The subscriber and the unit of work must use
+	// the same database.
 	//
 	// By default each delivery gets a new transaction, even if its context carries one. If the handler
 	// calls watermill-sql's TxFromContext without a Joiner, the router logs an error, and either joins
