@@ -17,9 +17,9 @@ FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.rel
 WHERE {own_table};
 
 -- Returns the server's version text, by which the library recognizes unsupported engines. Those
--- engines must be able to run this statement.
+-- engines must be able to run this statement. Citus is an extension, which version() does not show.
 -- name: server_version
-SELECT version();
+SELECT version() || CASE WHEN EXISTS (SELECT 1 FROM pg_catalog.pg_extension WHERE extname = 'citus') THEN ' with Citus' ELSE '' END;
 
 -- Checks for known configuration problems. Returns one row for each problem found that does not
 -- prevent startup but can lose or reject messages later. The columns are the check name, the cause

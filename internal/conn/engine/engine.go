@@ -1,5 +1,5 @@
 // Package engine recognizes database engines that use the protocol of PostgreSQL or MySQL, but
-// cannot run the library's SQL.
+// cannot run the library's SQL or keep its guarantees.
 package engine
 
 import (
@@ -26,6 +26,7 @@ const timeout = 5 * time.Second
 var markers = []struct{ text, engine string }{
 	{"CockroachDB ", "CockroachDB"}, // CockroachDB CCL v25.4.0 (…)
 	{"-YB-", "YugabyteDB"},          // PostgreSQL 15.12-YB-2.25.2.0-b0 on …
+	{" with Citus", "Citus"},        // appended by the statement server_version
 	{"-TiDB-", "TiDB"},              // 8.0.11-TiDB-v8.5.6
 	{"-Vitess", "Vitess"},           // 8.0.40-Vitess
 	{"-PlanetScale", "Vitess"},      // 8.0.23-PlanetScale

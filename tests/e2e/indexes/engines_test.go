@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -100,6 +101,19 @@ func TestA27_UnsupportedEngineOnlyWarns(t *testing.T) {
 		require.Empty(t, engineWarnings(t, db, d.dialect), "the real version")
 		require.Empty(t, engineWarnings(t, db, reporting(t, d.dialect, "no_such_function()")))
 	})
+}
+
+// The test servers have no Citus. A renamed extension stands in for it, so only the detection is tested.
+func TestA27_CitusOnlyWarns(t *testing.T) {
+	t.Parallel()
+	db := open(t, "postgres", premigrated.PostgresDSN(t), 4)
+	_, err := db.Exec(`UPDATE pg_catalog.pg_extension SET extname = 'citus' WHERE extname = 'plpgsql'`)
+	require.NoError(t, err)
+
+	warnings := engineWarnings(t, db, dialect.Postgres)
+	require.Len(t, warnings, 1)
+	require.Equal(t, "database_unsupported", warnings[0]["event"])
+	require.Equal(t, "the server is Citus, which is not supported", warnings[0]["cause"])
 }
 
 func TestA14_FailureNamesAnUnsupportedEngine(t *testing.T) {

@@ -22,7 +22,7 @@ remaining checks.
 These checks report warnings, which do not affect the exit code. However, the exit code is 1 if the
 query for "durability", "access" or "index" returns an error.
 
-  - "engine": The server is CockroachDB, YugabyteDB, TiDB or Vitess, which are not supported.
+  - "engine": The server is Citus, CockroachDB, YugabyteDB, TiDB or Vitess, which are not supported.
   - "operator controls": Migration 3, 4 or 6 to 9 is not applied, or the role lacks a privilege on
     their tables. The remedy lists the GRANT statements.
   - "throttling": The tables of "migrate throttle" exist, but the role lacks a privilege on them.
