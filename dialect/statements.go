@@ -51,6 +51,8 @@ var known = map[string]contents{
 			// faults detects table changes that lose messages, such as partitioning by time
 			// (Postgres).
 			"faults",
+			// These detect partitioning by inheritance (Postgres). In older dialects, faults does that.
+			"redirecting_trigger", "has_own_rows",
 			"purge_numbers", // deletes used sequence numbers from the table that generates them (MySQL)
 		},
 	},

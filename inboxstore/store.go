@@ -150,7 +150,7 @@ func (s *Store) Check(ctx context.Context) error {
 			_, err = s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout)
 		}
 		if err == nil {
-			_, err = s.db.Row(ctx, s.db.Choose("faults"), nil, &problem)
+			problem, err = s.tableProblem(ctx)
 		}
 		return err
 	})
@@ -167,6 +167,21 @@ func (s *Store) Check(ctx context.Context) error {
 		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
 	}
 	return nil
+}
+
+// tableProblem describes a change to the inbox table that would lose or repeat messages, or returns "".
+func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
+	if found, err := s.db.Row(ctx, s.db.Choose("faults"), nil, &problem); err != nil || found {
+		return problem, err
+	}
+	if found, err := s.db.Row(ctx, s.db.Choose("redirecting_trigger"), nil, &problem); err != nil || !found {
+		return "", err
+	}
+	var hasOwnRows bool // then the trigger lets rows pass
+	if _, err := s.db.Row(ctx, s.db.Choose("has_own_rows"), nil, &hasOwnRows); err != nil || hasOwnRows {
+		return "", err
+	}
+	return problem, nil
 }
 
 // wrap adds the operation to err, unless err is nil.

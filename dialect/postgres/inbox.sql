@@ -129,12 +129,9 @@ SELECT m.recorded_at, m.state, m.consumer, m.message_id, m.tenant_id, m.idempote
        f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
 FROM inbox_messages AS m, inbox_stored AS s, inbox_failures AS f WHERE false;
 
--- Checks inbox_messages for harmful schema changes: a missing unique index on the message ID,
--- idempotency keys that are unique only within a partition, and a trigger that redirects new rows to
--- child tables. Returns one row per problem, with its description and remedy. Users typically make
--- these changes when they partition the table.
---
--- tgtype & 7 = 7 matches a BEFORE INSERT … FOR EACH ROW trigger; see pg_trigger.h.
+-- Checks inbox_messages for harmful schema changes: a missing unique index on the message ID, and
+-- idempotency keys that are unique only within a partition. Returns one row per problem, with its
+-- description and remedy. Users typically make these changes when they partition the table.
 -- name: faults
 SELECT format('%s has no unique index on (consumer, message_id), so redelivered messages would be handled again; restore the primary key, and if the table is partitioned, partition it by consumer, not by time', c.oid::regclass)
 FROM pg_catalog.pg_class AS c
@@ -152,12 +149,21 @@ FROM pg_partition_tree(to_regclass('inbox_messages')) AS t JOIN pg_catalog.pg_pa
      JOIN pg_catalog.pg_attribute AS k ON k.attrelid = i.indrelid AND k.attnum = ANY (i.indkey) AND k.attname = 'idempotency_key'
 WHERE EXISTS (SELECT FROM pg_catalog.pg_attribute AS a
               WHERE a.attrelid = p.partrelid AND a.attnum = ANY (p.partattrs) AND a.attname NOT IN ('consumer', 'tenant_id', 'idempotency_key'))
-GROUP BY p.partrelid
-UNION ALL
+GROUP BY p.partrelid;
+
+-- Like faults, for a trigger that can redirect new rows to child tables. The problem applies only if
+-- has_own_rows returns false.
+--
+-- tgtype & 7 = 7 matches a BEFORE INSERT … FOR EACH ROW trigger; see pg_trigger.h.
+-- name: redirecting_trigger
 SELECT format('%s has a trigger, %I, that redirects new rows to child tables, so every message would be treated as a duplicate; use PARTITION BY instead of inheritance', c.oid::regclass, t.tgname)
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_trigger AS t ON t.tgrelid = c.oid
 WHERE c.oid = to_regclass('inbox_messages') AND c.relkind = 'r' AND t.tgenabled <> 'D'
   AND t.tgtype & 7 = 7
   AND EXISTS (SELECT FROM pg_catalog.pg_inherits AS h WHERE h.inhparent = c.oid)
-  AND (SELECT p.prosrc FROM pg_catalog.pg_proc AS p WHERE p.oid = t.tgfoid) ~* 'return\s+null'
-  AND NOT EXISTS (SELECT FROM ONLY inbox_messages);
+  AND (SELECT p.prosrc FROM pg_catalog.pg_proc AS p WHERE p.oid = t.tgfoid) ~* 'return\s+null';
+
+-- Reports whether inbox_messages has a row outside its child tables. This is a separate statement,
+-- because Citus 13.2 can crash on a query that reads both the catalog and a distributed table.
+-- name: has_own_rows
+SELECT EXISTS (SELECT FROM ONLY inbox_messages);

@@ -151,6 +151,10 @@ func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
 		"an archive that inherits, and a trigger that lets rows pass": {`CREATE TABLE archive () INHERITS (inbox_messages);
 			CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
 			CREATE TRIGGER pass BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION pass()`, ""},
+		"an archive that inherits, and a trigger that has let a row pass": {`CREATE TABLE archive () INHERITS (inbox_messages);
+			CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN IF NEW.consumer = ''test'' THEN RETURN NULL; END IF; RETURN NEW; END';
+			CREATE TRIGGER skip BEFORE INSERT ON inbox_messages FOR EACH ROW EXECUTE FUNCTION skip();
+			INSERT INTO inbox_messages (consumer, message_id, state) VALUES ('billing', 'one', 'p')`, ""},
 		"partitioned by time": {`ALTER TABLE inbox_messages RENAME TO old;
 			CREATE TABLE inbox_messages (LIKE old INCLUDING DEFAULTS, PRIMARY KEY (consumer, message_id, recorded_at)) PARTITION BY RANGE (recorded_at)`, "partition it by consumer"},
 		"partitioned by ID": {byID, ""},

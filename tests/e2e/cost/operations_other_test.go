@@ -78,6 +78,7 @@ var otherOperations = []operation{
 		f.statement(ctx, "outbox.sql last_number")
 		f.statement(ctx, "outbox.sql unmodified")
 		f.statement(ctx, "poll.sql before_poll")
+		f.statement(ctx, "inbox.sql has_own_rows")
 	}},
 	{"read the catalog", func(ctx context.Context, f *fixture) {
 		for _, statement := range f.statements {
