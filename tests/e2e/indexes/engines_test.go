@@ -17,7 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -106,7 +106,8 @@ func TestA27_UnsupportedEngineOnlyWarns(t *testing.T) {
 // The test servers have no Citus. A renamed extension stands in for it, so only the detection is tested.
 func TestA27_CitusOnlyWarns(t *testing.T) {
 	t.Parallel()
-	db := open(t, "postgres", premigrated.PostgresDSN(t), 4)
+	db := open(t, "postgres", servicetest.PostgresDSN(t), 4)
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	_, err := db.Exec(`UPDATE pg_catalog.pg_extension SET extname = 'citus' WHERE extname = 'plpgsql'`)
 	require.NoError(t, err)
 
@@ -114,6 +115,16 @@ func TestA27_CitusOnlyWarns(t *testing.T) {
 	require.Len(t, warnings, 1)
 	require.Equal(t, "database_unsupported", warnings[0]["event"])
 	require.Equal(t, "the server is Citus, which is not supported", warnings[0]["cause"])
+}
+
+// Citus can crash on this read, so it must not even be planned unless the table has a suspicious trigger.
+func TestA14_StartupReadsTheInboxOnlyForATrigger(t *testing.T) {
+	t.Parallel()
+	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
+	d := dialect.Postgres
+	d.SQL = edited(t, d.SQL, "inbox.sql", "FROM ONLY inbox_messages", "FROM ONLY no_such_table")
+	require.NoError(t, inboxstore.New(readCommitted(db, d)).Check(t.Context()))
 }
 
 func TestA14_FailureNamesAnUnsupportedEngine(t *testing.T) {
