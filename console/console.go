@@ -104,6 +104,8 @@ type console struct {
 	sample *sampler
 	pauses *pausesCache
 	checks *outboxChecks // nil without an outbox
+
+	rowSecurity *rowSecurityCache
 }
 
 //go:embed assets
@@ -120,7 +122,7 @@ var embedded embed.FS
 // the remedy. It notices the migration within two minutes, without a restart.
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.prepare()
-	c := &console{cfg: cfg, pauses: newPausesCache()}
+	c := &console{cfg: cfg, pauses: newPausesCache(), rowSecurity: newRowSecurityCache()}
 	if err == nil && cfg.Inbox != nil {
 		c.in, err = newBox("inbox", cfg.Inbox.UnitOfWork())
 	}

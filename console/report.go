@@ -20,6 +20,7 @@ type report struct {
 	pausedConsumers, pausedTopics pausesView
 	activity                      activityView
 	routers                       routersView
+	rowSecurity                   rowSecurityView
 	rows                          []consumerRow // worst first
 }
 
@@ -84,6 +85,7 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	})
 	controls := aside(func() error {
 		r.pausedConsumers, r.pausedTopics, r.routers = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out), c.readRouters(ctx)
+		r.rowSecurity = c.readRowSecurity(ctx)
 		return nil
 	})
 	r.sample, err = c.sample.now(ctx, c.pace.counts)

@@ -35,7 +35,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 
 // summary returns what needs attention, most urgent first.
 func (r report) summary() []summary.Item {
-	items := []summary.Item{}
+	items := r.rowSecurity.items() // first, because it makes the other items unreliable
 	details := map[summary.Kind]string{summary.TimingOut: timeoutRemedy, summary.PublishFailing: msgstate.DisplayError(r.unpublished().cause)}
 	details[summary.LongRunning] = r.routers.overruns.describe(r.rows)
 	add := func(kind summary.Kind, affected func(consumerRow) bool, describe func(totals) string) {
@@ -109,7 +109,7 @@ func (r report) omission() string {
 		sum.add(row)
 	}
 	switch {
-	case r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread:
+	case r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread || r.rowSecurity.unread:
 		return "This summary is incomplete, because a query failed or timed out"
 	case r.pausedConsumers.Missing || r.pausedTopics.Missing:
 		return "Pauses unknown: they need migration 3 and privileges on its tables"

@@ -236,6 +236,9 @@ var known = map[string]contents{
 			// server_version identifies unsupported engines (Postgres, MySQL). Without it, warnings and
 			// errors do not name them.
 			"server_version",
+			// row_security finds the tables whose policies can hide rows from the role (Postgres).
+			// Without it, row-level security is not reported.
+			"row_security",
 			// These statements return the DDL with which package migrate builds and drops indexes
 			// while services run (Postgres).
 			"missing_indexes", "drop_indexes",

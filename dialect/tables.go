@@ -42,7 +42,7 @@ package dialect
 //		bulk.sql: begin_records (mysql), find_records, requeue_records, unstage_records
 //		console.sql: inbox_failed, inbox_finished, inbox_handled, inbox_overview, inbox_overview_indexed (mysql)
 //		consumer.sql: find_former, has_former
-//		database.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql), notices (postgres), tables (postgres), warnings (postgres)
+//		database.sql: drop_indexes (postgres, mysql), missing_indexes (postgres, mysql), notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: failures, list_dead, list_dead_indexed, replay, replay_failures, replay_ledger (mysql), unstage
 //		expiries.sql: errors
 //		failures.sql: dead_errors, failing_errors
@@ -73,7 +73,7 @@ package dialect
 //		bulk.sql: begin_records, bury_records, find_records, forget_records, lock_records, requeue_records, unpostpone_records, unstage_records
 //		console.sql: inbox_delayed, inbox_failed, inbox_finished, inbox_last, inbox_open, inbox_open_indexed (postgres, mysql), inbox_overview, inbox_overview_indexed (mysql), inbox_previews, inbox_row
 //		console_marks.sql: available (postgres), handled_marks, inbox_marks
-//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres, mysql)
+//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), row_security (postgres), tables (postgres), warnings (postgres, mysql)
 //		dead.sql: bury (mysql), consumers, discard_dead, list_dead, list_dead_indexed, purge_rest (sqlite3, mysql), replay, replay_failures, replay_ledger
 //		edit.sql: edit, hold_dead, keep_as_was, read_as_was
 //		expiries.sql: add (postgres), back_off, errors, purge, read (postgres), sweep
@@ -103,7 +103,7 @@ package dialect
 //	read or changed by
 //		bulk.sql: forget_records
 //		console.sql: inbox_delayed, inbox_failed, inbox_open, inbox_open_indexed (postgres, mysql)
-//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), tables (postgres), warnings (postgres)
+//		database.sql: drop_indexes (mysql), missing_indexes (mysql), notices (postgres), row_security (postgres), tables (postgres), warnings (postgres)
 //		dead.sql: fail (mysql), failure_count, failures, forget, purge_failures (sqlite3), purge_rest (mysql), purge_rest_failures (sqlite3), replay_failures, uncount, uncount_last
 //		expiries.sql: errors
 //		failures.sql: extend_grace, failing_errors

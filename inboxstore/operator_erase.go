@@ -61,8 +61,14 @@ const erasePage = 600
 //
 // Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. A dry run needs only the SELECT privilege.
+//
+// Erase misses the rows that PostgreSQL's row-level security hides. If that is active on one of the
+// library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	result, _, err := s.erase(ctx, e, nil)
+	if err == nil {
+		erasure.WarnOfRowSecurity(ctx, s.work)
+	}
 	return result, err
 }
 

@@ -67,6 +67,9 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	if f.subject.consumer == "" {
 		keepers.Go(func() { r.watchPauses(fetching) })
 	}
+	if standalone && f.sqlOutbox { // a router checks its own database
+		keepers.Go(func() { f.warnOfRowSecurity(fetching) })
+	}
 
 	stopWatching := r.watch(ctx)
 	r.fetch(fetching)

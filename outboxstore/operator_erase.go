@@ -36,7 +36,18 @@ type Erasure = inbox.Erasure
 //
 // Erase returns [errors.ErrUnsupported] if the database lacks migration 3, or the role lacks
 // privileges on its tables. A dry run needs only SELECT privileges.
+//
+// Erase misses the rows that PostgreSQL's row-level security hides. If that is active on one of the
+// library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
+	result, err := s.erase(ctx, e)
+	if err == nil {
+		erasure.WarnOfRowSecurity(ctx, s.UnitOfWork())
+	}
+	return result, err
+}
+
+func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return inbox.EraseResult{}, err
 	}

@@ -43,7 +43,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	db := sqlrun.New(work, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
 	table := newSQLTable(db, defaultLimits.with(opts), nil)
 	s := newStore(table, chooseQueueStatements(&table), newOptionalTables(work), table.validate())
-	s.handle = storeapi.Outbox{PurgeLag: s.retention.lag, Erase: &erasure.Outbox{Store: s, ReadSources: s.readSources}}.Handle()
+	s.handle = storeapi.Outbox{PurgeLag: s.retention.lag, Erase: &erasure.Outbox{Erase: s.erase, ReadSources: s.readSources}}.Handle()
 	return s
 }
 

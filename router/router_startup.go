@@ -20,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
@@ -121,6 +122,8 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 		case engine.Check:
 			unsupported = w.Cause
 			logDatabaseUnsupported.Log(r.logger, fields)
+		case rowsecurity.Check:
+			rowsecurity.LogActive.Log(r.logger, fields)
 		case mysqlserver.CharsetCheck:
 			logDatabaseCharset.Log(r.logger, errors.New(w.Cause), fields)
 		case "lock wait": // it only delays a duplicate, and the application may need the long timeout

@@ -65,10 +65,16 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 	case missing:
 		return fmt.Errorf("the tables do not exist (%w); %s", err, remedy)
 	case err != nil && ctx.Err() == nil && w.Class(err) == dialect.Other:
+		if active, _ := w.rowSecurity(Detach(ctx)); active.Found() { // a policy can fail, for example if no tenant is set
+			return fmt.Errorf("the tables could not be checked (%w); %s; %s", err, active.Cause, active.Remedy)
+		}
 		return fmt.Errorf("the tables could not be checked (does dialect %s match this database?): %w", w.dialect.Name, err)
 	case err != nil:
 		return fmt.Errorf("the tables could not be checked: %w", err)
 	case version == nil:
+		if active, _ := w.rowSecurity(Detach(ctx)); active.OnVersion { // the migrations would not help
+			return fmt.Errorf("the schema version is not visible: %s; %s", active.Cause, active.Remedy)
+		}
 		return fmt.Errorf("the tables have no version; %s", remedy)
 	}
 	return nil

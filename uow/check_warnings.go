@@ -1,9 +1,11 @@
 package uow
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 )
 
 // Warning describes a database setting that does not prevent startup but may lose messages or
@@ -31,8 +33,12 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 	if cause := engine.Cause(ctx, w.dialect, w.readText); cause != "" {
 		general = append(general, Warning{Check: engine.Check, Cause: cause, Remedy: engine.Remedy})
 	}
+	active, unchecked := w.rowSecurity(Detach(ctx))
+	if active.Found() {
+		general = append(general, Warning{Check: rowsecurity.Check, Cause: active.Cause, Remedy: active.Remedy})
+	}
 	if w.warnings == "" {
-		return general, nil
+		return general, unchecked
 	}
 	err = w.Do(Detach(ctx), func(ctx context.Context) error {
 		conn, err := w.StoreConn(ctx)
@@ -54,5 +60,5 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 			return err
 		})
 	}, Retry(checkRetries)) // not ReadOnly, because the sequence check may call nextval
-	return append(general, found...), err
+	return append(general, found...), cmp.Or(err, unchecked)
 }

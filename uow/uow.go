@@ -31,6 +31,7 @@ type UnitOfWork struct {
 	steps     *steps    // nil unless the dialect is stepwise
 
 	isolationQuery    string // returns the level of the current transaction, or is ""
+	rowSecurityQuery  string // the dialect's "row_security" query, or ""
 	warnedOfIsolation *sync.Once
 
 	notifier    *notify.Notifier
@@ -46,7 +47,7 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
 		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
-		w.warnings = questions["warnings"]
+		w.warnings, w.rowSecurityQuery = questions["warnings"], questions["row_security"]
 		inbox, _ := d.Queries("inbox.sql")
 		w.isolationQuery = inbox["isolation"]
 		if d.Names().Schema == "" {

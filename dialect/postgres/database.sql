@@ -10,6 +10,14 @@ c.oid IN (to_regclass('inbox_messages'), to_regclass('inbox_stored'), to_regclas
                 to_regclass('inbox_schema_reports'), to_regclass('outbox_messages_errors'), to_regclass('inbox_stored_expiries'),
                 to_regclass('inbox_stored_overruns'), to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'));
 
+-- Selects the OIDs of the library's tables, including those of the migration tool.
+-- part: all_tables
+SELECT c.oid FROM pg_catalog.pg_class AS c WHERE {own_table}
+    UNION ALL
+    SELECT c.oid FROM pg_catalog.pg_class AS v
+    JOIN pg_catalog.pg_class AS c ON c.relnamespace = v.relnamespace AND c.relname IN ((v.relname || '_history')::name, (v.relname || '_lock')::name)
+    WHERE v.oid = to_regclass('inbox_schema');
+
 -- Returns the name and schema of each of the library's tables.
 -- name: tables
 SELECT c.relname::text, n.nspname::text
@@ -20,6 +28,17 @@ WHERE {own_table};
 -- engines must be able to run this statement. Citus is an extension, which version() does not show.
 -- name: server_version
 SELECT version() || CASE WHEN EXISTS (SELECT 1 FROM pg_catalog.pg_extension WHERE extname = 'citus') THEN ' with Citus' ELSE '' END;
+
+-- Returns a row for each of the library's tables on which row-level security is active for the role.
+-- The columns are the quoted role, the quoted table, and whether that table holds the schema version.
+--
+-- Unlike warnings, it reads only the catalog, because a policy can make a query of its table fail.
+-- It omits partitions, whose policies do not apply to a query of the partitioned table.
+-- name: row_security
+SELECT quote_ident(current_user), format('%I.%I', n.nspname, c.relname), c.oid IS NOT DISTINCT FROM to_regclass('inbox_schema')
+FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
+WHERE c.oid = ANY (ARRAY({all_tables})) AND row_security_active(c.oid)
+ORDER BY n.nspname, c.relname;
 
 -- Checks for known configuration problems. Returns one row for each problem found that does not
 -- prevent startup but can lose or reject messages later. The columns are the check name, the cause
@@ -92,13 +111,7 @@ GROUP BY c.relname HAVING count(*) > 1;
 --
 -- The access check includes partitions, the migration tool's tables and privileges on single columns.
 -- name: notices
-WITH own AS (
-    SELECT c.oid FROM pg_catalog.pg_class AS c WHERE {own_table}
-    UNION ALL
-    SELECT c.oid FROM pg_catalog.pg_class AS v
-    JOIN pg_catalog.pg_class AS c ON c.relnamespace = v.relnamespace AND c.relname IN ((v.relname || '_history')::name, (v.relname || '_lock')::name)
-    WHERE v.oid = to_regclass('inbox_schema')
-)
+WITH own AS ({all_tables})
 SELECT 'access', format('in addition to the table owner and this role, %s may read messages or other data in the library''s tables, or write to them', string_agg(DISTINCT a.name, ', ' ORDER BY a.name)),
        format('the service''s role needs this access; to remove it from the others, omit that role and run as the table owner: REVOKE ALL ON %s FROM %s', string_agg(DISTINCT a.tab, ', ' ORDER BY a.tab), string_agg(DISTINCT a.name, ', ' ORDER BY a.name))
 FROM (SELECT format('%I.%I', n.nspname, c.relname) AS tab, CASE g.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(g.grantee)) END AS name

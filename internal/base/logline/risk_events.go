@@ -69,6 +69,7 @@ var RiskEvents = []string{
 	"redis_consumer_group_missing",
 	"retry_pauses_ignored",
 	"retry_schedule_shortened",
+	"row_security_active",
 	"service_has_unprefixed_rows",
 	"shared_outbox_unfiltered",
 	"sns_message_exceeds_sqs_limits",

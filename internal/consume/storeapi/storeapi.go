@@ -65,6 +65,9 @@ func OutboxOf[T any](store T) Outbox {
 }
 
 // Erase calls [erasure.Run] with the SQL stores in and out. A nil store is skipped.
+// The result includes the row-level security of both stores.
 func Erase(ctx context.Context, in, out erasure.Store, e inbox.Erasure) erasure.Result {
-	return erasure.Run(ctx, InboxOf(in).Erase, OutboxOf(out).Erase, e)
+	r := erasure.Run(ctx, InboxOf(in).Erase, OutboxOf(out).Erase, e)
+	r.AddRowSecurity(ctx, in, out)
+	return r
 }

@@ -7,11 +7,14 @@ import (
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Store is an *inboxstore.Store or an *outboxstore.Store.
 type Store interface {
 	Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
+	UnitOfWork() *uow.UnitOfWork
 }
 
 // Inbox is like the inbox's Erase, but also erases the copies of sources. It returns the messages that
@@ -20,7 +23,8 @@ type Inbox func(ctx context.Context, e inbox.Erasure, sources Sources) (inbox.Er
 
 // Outbox is the outbox's part of an erasure.
 type Outbox struct {
-	Store
+	// Erase is like the outbox's Erase, but does not log.
+	Erase func(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
 	// ReadSources adds the outbox messages that e selects to sources, including those that are already
 	// erased. It skips the IDs that sources has.
 	ReadSources func(ctx context.Context, e inbox.Erasure, sources Sources) error
@@ -47,6 +51,8 @@ type Result struct {
 	Unverified []Message
 	// NotReached describes the other places that can still hold the data.
 	NotReached []string
+	// RowSecurity has an entry for each database in which policies may have hidden rows.
+	RowSecurity []rowsecurity.Finding
 }
 
 // Err returns the first error of the stores.

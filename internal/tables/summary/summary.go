@@ -15,6 +15,7 @@ type Kind string
 // The kinds, in the order in which they are reported.
 //
 // Dead, Retrying and Paused need at least one such message or pause. The others mean:
+//   - RowSecurity: row-level security is active for the role on one of the library's tables.
 //   - NoLiveProcess: all heartbeats of a consumer, of the outbox's forwarders or of a router without
 //     consumers have expired.
 //   - PublishFailing: messages of an unpaused topic fail with errors that do not count as rejections.
@@ -26,6 +27,7 @@ type Kind string
 //   - Incomplete: a query failed, the pauses are unavailable, or a read limit may hide failures.
 //   - UnknownProcess: a consumer's process is unknown, or no heartbeats are available.
 const (
+	RowSecurity    Kind = "row_security"
 	NoLiveProcess  Kind = "no_live_process"
 	PublishFailing Kind = "publish_failing"
 	LongRunning    Kind = "long_running"

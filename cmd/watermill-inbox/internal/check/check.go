@@ -96,8 +96,8 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 	}
 	defer func() { _ = db.Close() }()
 	for _, step := range []func(context.Context, *database.DB) []Finding{
-		checkConnection, checkEngine, checkTransactions, checkVersion, checkPrivileges, checkStores, checkControls, checkThrottling, checkWarnings,
-		checkCharsets(app), checkCluster, checkNotices, checkIndexes, checkPooler, Backlog(handlers),
+		checkConnection, checkEngine, checkTransactions, checkRowSecurity, checkVersion, checkPrivileges, checkStores, checkControls, checkThrottling,
+		checkWarnings, checkCharsets(app), checkCluster, checkNotices, checkIndexes, checkPooler, Backlog(handlers),
 	} {
 		results := step(ctx, db)
 		found = append(found, results...)
@@ -147,6 +147,10 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	case err != nil:
 		return []Finding{fail(check, fmt.Sprintf("cannot read the schema version (%v)", err), "check that this is the right database, and check its log")}
 	case v == nil:
+		if active := db.RowSecurity(ctx); active.OnVersion {
+			return []Finding{fail(check, "the schema version is not visible, because row-level security is active on its table",
+				"apply the remedy of the warning about row security, then run this check again")}
+		}
 		return []Finding{fail(check, "the tables do not exist in this schema under the configured names",
 			migrateUp+"; or set --schema and the --table-… flags to the names that the service uses")}
 	case *v < dialect.SchemaVersion:

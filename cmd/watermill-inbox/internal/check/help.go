@@ -13,7 +13,7 @@ remaining checks.
   - "connection": The database is unreachable or rejects the connection.
   - "pooler mode": PgBouncer is in statement mode.
   - "transactions": The server is read-only, for example a standby.
-  - "schema version": The tables are missing or too old.
+  - "schema version": The tables are missing or too old, or row-level security hides their version.
   - "privileges": The role lacks a privilege. The remedy lists the GRANT statements.
   - "inbox and isolation", "outbox": A column is missing, the inbox table was altered so that
     messages would be lost or handled twice, the isolation level is unknown, or SQLite's busy
@@ -23,6 +23,8 @@ These checks report warnings, which do not affect the exit code. However, the ex
 query for "durability", "access" or "index" returns an error.
 
   - "engine": The server is Citus, CockroachDB, YugabyteDB, TiDB or Vitess, which are not supported.
+  - "row security": Row-level security is active for the role on one of the library's tables, so
+    messages may be hidden from delivery, counts and erasures.
   - "operator controls": Migration 3, 4 or 6 to 9 is not applied, or the role lacks a privilege on
     their tables. The remedy lists the GRANT statements.
   - "throttling": The tables of "migrate throttle" exist, but the role lacks a privilege on them.

@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -29,7 +30,7 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	durable := true
 	for _, w := range warnings {
 		durable = durable && w.Check != check
-		if w.Check != engine.Check { // see checkEngine
+		if w.Check != engine.Check && w.Check != rowsecurity.Check { // see checkEngine and checkRowSecurity
 			found = append(found, warn(w.Check, w.Cause, w.Remedy))
 		}
 	}

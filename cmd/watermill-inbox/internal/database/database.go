@@ -172,7 +172,7 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 	return err
 }
 
-// SchemaVersion returns the version of the tables, or nil if they do not exist.
+// SchemaVersion returns the version of the tables, or nil if they do not exist or its row is hidden.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
 	_, err = db.Diagnostics("inbox.sql").LookRow(ctx, "version", nil, &v)
 	if db.Dialect.Classify(err) == dialect.Missing {

@@ -7,6 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -19,7 +20,7 @@ type controls interface {
 	Pauses(ctx context.Context) ([]inbox.Pause, error)
 	Cancel(ctx context.Context, name, messageID string) (inbox.ChangeResult, error)
 	Reschedule(ctx context.Context, name, messageID string, due time.Time) (inbox.ChangeResult, error)
-	Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error)
+	erasure.Store
 }
 
 // messageBox describes the inbox or the outbox to the commands that work on both.

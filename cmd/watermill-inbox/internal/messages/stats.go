@@ -75,6 +75,8 @@ A last table lists the paused consumers and outbox topics, if there are any.
 
 The command uses no cache. In JSON output, each line of the summary has one of these kinds:
 
+  - row_security: Row-level security is active for the role on one of the library's tables, so the
+    summary and the counts may omit messages. The field detail has the tables and the remedy.
   - no_live_process: All heartbeats of a consumer, of the forwarders or of a router without consumers
     have expired.
   - publish_failing: Outbox messages fail with errors that do not count as rejections.

@@ -39,6 +39,9 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	switch {
 	case s.Version == nil:
 		s.Fault = "The tables do not exist. Run: watermill-inbox migrate up"
+		if active := db.RowSecurity(ctx); active.OnVersion {
+			s.Fault = fmt.Sprintf("The schema version is not visible: %s. To fix that, %s", active.Cause, active.Remedy)
+		}
 	case *s.Version < s.Wanted:
 		s.Fault = fmt.Sprintf("The schema version is %d, but this release requires %d. Run: watermill-inbox migrate up", *s.Version, s.Wanted)
 	default:

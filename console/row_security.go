@@ -1,0 +1,74 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// rowSecurityView has an entry for each database in which policies may hide rows from the console.
+type rowSecurityView struct {
+	active []rowsecurity.Finding
+	unread bool // the query failed or timed out
+}
+
+// items returns the summary's items. The result is not nil.
+func (v rowSecurityView) items() []summary.Item {
+	items := []summary.Item{}
+	for _, active := range v.active {
+		items = append(items, summary.Item{
+			Kind: summary.RowSecurity, Text: "Messages may be hidden by row-level security",
+			Detail: "Cause: " + active.Cause + ". Remedy: " + active.Remedy,
+		})
+	}
+	return items
+}
+
+// rowSecurityCache holds the last result.
+type rowSecurityCache struct {
+	reading chan struct{} // a semaphore that guards the other fields
+	view    rowSecurityView
+	expires time.Time
+}
+
+func newRowSecurityCache() *rowSecurityCache {
+	return &rowSecurityCache{reading: make(chan struct{}, 1)}
+}
+
+// readRowSecurity checks the databases of both boxes. The overview is shown even if that fails.
+func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
+	cache := c.rowSecurity
+	select {
+	case cache.reading <- struct{}{}:
+		defer func() { <-cache.reading }()
+	case <-ctx.Done():
+		return rowSecurityView{unread: true}
+	}
+	if time.Now().Before(cache.expires) {
+		return cache.view
+	}
+	var checked *uow.UnitOfWork
+	for _, b := range []*box{c.in, c.out} {
+		if b == nil || b.work == checked {
+			continue
+		}
+		checked = b.work
+		switch active, err := backend.Of(b.work).RowSecurity(uow.Detach(ctx)); {
+		case err != nil:
+			if view.unread = true; ctx.Err() == nil {
+				logReadFailed.Log(c.cfg.Logger, err, nil)
+			}
+		case active.Found() && !slices.Contains(view.active, active):
+			view.active = append(view.active, active)
+		}
+	}
+	if !view.unread {
+		cache.view, cache.expires = view, time.Now().Add(c.pace.details)
+	}
+	return view
+}

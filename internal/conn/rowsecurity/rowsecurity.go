@@ -1,0 +1,50 @@
+// Package rowsecurity describes PostgreSQL's row-level security on the library's tables. A policy
+// hides rows without an error, so an affected table looks empty.
+package rowsecurity
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+)
+
+// Check is the name of the check in warnings.
+const Check = "row security"
+
+// A Finding describes the tables on which row-level security is active. It is zero if there are none.
+type Finding struct {
+	Cause     string `json:"cause"`
+	Remedy    string `json:"remedy"`
+	OnVersion bool   `json:"-"` // one of the tables holds the schema version
+}
+
+// Found reports whether row-level security is active on any table.
+func (f Finding) Found() bool { return f.Cause != "" }
+
+// Fields returns the fields of [LogActive].
+func (f Finding) Fields() map[string]any {
+	return map[string]any{"check": Check, "cause": f.Cause, "remedy": f.Remedy}
+}
+
+// Read reads and closes the rows of the statement row_security.
+func Read(rows sqlrows.Rows) (f Finding, err error) {
+	var role string
+	var tables, statements []string
+	err = sqlrows.Each(rows, func(scan sqlrows.Scan) error {
+		var table string
+		var version bool
+		err := scan(&role, &table, &version)
+		f.OnVersion = f.OnVersion || version
+		tables, statements = append(tables, table), append(statements, "ALTER TABLE "+table+" DISABLE ROW LEVEL SECURITY;")
+		return err
+	})
+	if err != nil || len(tables) == 0 {
+		return Finding{}, err
+	}
+	f.Cause = fmt.Sprintf("row-level security is active for the role %s on %s, so rows may be hidden", role, strings.Join(tables, ", "))
+	// The remedy omits BYPASSRLS, which would also disable the policies of the application's tables.
+	f.Remedy = "revoke access to these tables from any role that must not see all rows, then run as the table owner: " +
+		strings.Join(statements, " ") + " see docs/security.md#row-level-security"
+	return f, nil
+}

@@ -1,0 +1,30 @@
+package outboxstore
+
+import (
+	"context"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// rowSecurityRetry is the delay before the check is repeated while the database is unavailable.
+const rowSecurityRetry = 10 * time.Second
+
+// warnOfRowSecurity logs a warning if policies may hide messages from the forwarder. It does not log
+// errors, because the claims report those of the database.
+func (f *Forwarder) warnOfRowSecurity(ctx context.Context) {
+	for {
+		active, err := backend.Of(activity.WorkOf(f.source)).RowSecurity(uow.Detach(ctx))
+		if active.Found() {
+			rowsecurity.LogActive.Log(f.cfg.Logger, active.Fields())
+		}
+		if !dialect.Connection(err) || !timeutil.Sleep(ctx, rowSecurityRetry) {
+			return
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package uow
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
+)
+
+// RowSecurity finds the library's tables on which row-level security is active for the role. It uses
+// a savepoint if ctx carries a transaction, and otherwise one round trip where the driver allows that.
+func (a internalAPI) RowSecurity(ctx context.Context) (rowsecurity.Finding, error) {
+	return a.work.rowSecurity(ctx)
+}
+
+func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding, err error) {
+	if w.rowSecurityQuery == "" {
+		return found, nil
+	}
+	read := func(ctx context.Context, query func(context.Context, string, ...any) (Rows, error)) error {
+		rows, err := query(ctx, w.rowSecurityQuery)
+		if err == nil {
+			found, err = rowsecurity.Read(rows)
+		}
+		return err
+	}
+	if w.find(ctx) == nil {
+		if err := read(ctx, w.Look); !errors.Is(err, errors.ErrUnsupported) && w.Class(err) != dialect.Retryable {
+			return found, err
+		}
+	}
+	err = w.Do(ctx, func(ctx context.Context) error {
+		conn, err := w.StoreConn(ctx)
+		if err != nil {
+			return err
+		}
+		return read(ctx, conn.Query)
+	}, Retry(checkRetries))
+	return found, err
+}
