@@ -94,7 +94,7 @@ func checkPooler(ctx context.Context, db *database.DB) []Finding {
 	}
 	if errors.Is(err, uow.ErrStatementsShared) {
 		return []Finding{warn("prepared statements", "the pooler shares prepared statements between clients",
-			"enable prepared statement tracking in the pooler, or configure the driver: with lib/pq, use uow.Unprepared() and binary_parameters=yes; with pgx, use default_query_exec_mode=exec")}
+			"enable prepared statement tracking in the pooler, or configure the driver: with lib/pq, use uow.Unprepared() and binary_parameters=yes; with pgx, use default_query_exec_mode=exec, or prefer_simple_protocol=true in v4")}
 	}
 	return nil
 }
