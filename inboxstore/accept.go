@@ -254,7 +254,7 @@ type PublisherConfig struct {
 // A duplicate is not an error, unless its payload differs from the stored message. Publish then
 // returns [outboxstore.ErrConflict].
 //
-// The publisher logs a lost context, and takes part in a dry run, as [outboxstore.Store.Publisher] does.
+// The publisher treats a message that lacks its handler's context as [outboxstore.Store.Publisher] does.
 //
 // The publisher is safe for concurrent use if the messages belong to different units of work. Its
 // Close method does nothing.
@@ -308,15 +308,16 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 }
 
 func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, error) {
-	work := p.store.UnitOfWork()
-	switch _, err := work.Conn(ctx); {
+	results, err := p.store.Accept(ctx, envelopes...)
+	switch work := p.store.UnitOfWork(); {
+	case err == nil:
 	case p.cfg.Own && errors.Is(err, uow.ErrNoTransaction):
 		backend.Of(work).ReportSeparateCommit(ctx)
 		return p.store.AcceptOwn(ctx, envelopes...)
-	case err != nil && lostcontext.Report(ctx, work, err):
+	case lostcontext.Report(ctx, work, err):
 		return p.store.AcceptOwn(context.WithoutCancel(ctx), envelopes...)
 	}
-	return p.store.Accept(ctx, envelopes...)
+	return results, err
 }
 
 // Close does nothing, because the publisher holds no resources.

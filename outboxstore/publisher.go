@@ -28,6 +28,11 @@ type PublisherConfig struct {
 	// with [uow.ErrNoTransaction], except in a dry run. See
 	// docs/outbox.md#publishing-with-or-without-a-transaction.
 	AutoCommit bool
+	// SeparateInDryRun makes Publish commit every message in a separate transaction while the pool has an
+	// ambient database with [uow.DryRun]. Otherwise a handler's failure would roll back its messages, but not
+	// its writes. The field has no effect without a dry run. Do not set it if the messages describe writes
+	// in the handler's transaction, such as those of [uow.Tx]. See docs/repositories.md#dry-run.
+	SeparateInDryRun bool
 }
 
 // Publisher returns a message.Publisher that inserts messages into the outbox instead of sending
@@ -75,15 +80,17 @@ type appender interface {
 }
 
 type publisher struct {
-	store      appender
-	describe   []func(*Envelope)
-	autoCommit bool
+	store            appender
+	describe         []func(*Envelope)
+	autoCommit       bool
+	separateInDryRun bool
 }
 
 func newPublisher(store appender, cfg []PublisherConfig) publisher {
 	p := publisher{store: store}
 	for _, c := range cfg {
 		p.autoCommit = p.autoCommit || c.AutoCommit
+		p.separateInDryRun = p.separateInDryRun || c.SeparateInDryRun
 		if c.Describe != nil {
 			p.describe = append(p.describe, c.Describe)
 		}
@@ -108,6 +115,9 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	to, err := p.destinations(topic, all)
 	if err != nil {
 		return err
+	}
+	if p.separateInDryRun && len(all) > 0 && backend.Of(p.store.UnitOfWork()).InDryRun() {
+		return p.commitSeparately(all)
 	}
 	for from := 0; from < len(all); {
 		end := from + 1
@@ -177,11 +187,11 @@ func (p publisher) write(to destination, group []Envelope) error {
 	case to.conn != nil:
 		err = stage(groupContext(group[0]), p.store, group)
 	default:
-		return p.commitLost(group)
+		return p.commitSeparately(group)
 	}
 	// The handler can return while another of its goroutines is publishing.
 	if err != nil && lostcontext.Report(ctx, p.store.UnitOfWork(), err) {
-		return p.commitLost(group)
+		return p.commitSeparately(group)
 	}
 	return err
 }
@@ -236,8 +246,7 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 // transaction, even one that has ended or belongs to another unit of work.
 func (p publisher) inTransaction(e Envelope) bool {
 	ctx := e.Message.Context()
-	_, err := uow.Tx[any](ctx)
-	return !errors.Is(err, uow.ErrNoTransaction) || collectorOf(ctx, p.store.UnitOfWork()) != nil
+	return backend.Of(p.store.UnitOfWork()).HasAnyTransaction(ctx) || collectorOf(ctx, p.store.UnitOfWork()) != nil
 }
 
 // commit inserts messages whose contexts have no transaction, in one new transaction.
@@ -249,14 +258,14 @@ func (p publisher) commit(topic string, all []Envelope) error {
 	err := fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
 		"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
 	if backend.Of(p.store.UnitOfWork()).ReportLostPublish(all[0].Message.Context(), err) {
-		return p.commitLost(all)
+		return p.commitSeparately(all)
 	}
 	return err
 }
 
-// commitLost commits the messages that a dry run has reported. It ignores cancellation, because most
+// commitSeparately commits messages in a dry run. It ignores cancellation, because most
 // transports cancel the context of a handler that has ended.
-func (p publisher) commitLost(all []Envelope) error {
+func (p publisher) commitSeparately(all []Envelope) error {
 	return p.commitIn(uow.Detach(context.WithoutCancel(groupContext(all[0]))), all)
 }
 

@@ -10,6 +10,10 @@ import (
 
 // This file lets the stores' publishers report a lost context, and take part in a dry run.
 
+// HasAnyTransaction reports whether ctx has a transaction, even one that has ended or belongs to another unit of
+// work. Unlike [Tx], it does not send a deferred BEGIN, so concurrent calls are safe.
+func (internalAPI) HasAnyTransaction(ctx context.Context) bool { return innermost(ctx) != nil }
+
 // HasUnusableTransaction reports whether the transaction in ctx has ended or belongs to another unit of work.
 func (a internalAPI) HasUnusableTransaction(ctx context.Context) bool {
 	_, err := a.work.open(ctx)
@@ -27,6 +31,9 @@ func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun
 	ambient.Logger{Gate: gate}.Refusal(ctx, ambient.Refuse(cause), dryRun)
 	return dryRun
 }
+
+// InDryRun reports whether the pool has an ambient database with [DryRun].
+func (a internalAPI) InDryRun() bool { return a.work.gate != nil && a.work.gate.DryRun.Load() }
 
 // ReportSeparateCommit logs context_lost if a handler is about to commit without its context, as Do does.
 func (a internalAPI) ReportSeparateCommit(ctx context.Context) { a.work.lostContext(ctx) }

@@ -16,7 +16,7 @@ func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
 	if _, begins := ctx.(*connpool.Request); begins || ctx.Value(contextKey{}) != nil {
 		return ""
 	}
-	hasAmbient := w.hasAmbient()
+	hasAmbient := w.hasAmbient() || w.gate != nil && w.gate.DryRun.Load()
 	if !hasAmbient && w.gate.Reporter() == nil { // avoids reading the call stack
 		return ""
 	}

@@ -14,10 +14,7 @@ import (
 // This file connects a transaction to the session in which [Ambient] and the stores take turns. Only the
 // transactions on a pool with an ambient database have one.
 
-// hasAmbient includes a dry run, in which the goroutines of a handler still publish in its transaction.
-func (w *UnitOfWork) hasAmbient() bool {
-	return w.gate != nil && (w.gate.Ambient.Load() || w.gate.DryRun.Load())
-}
+func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
 // root returns the shared transaction of which t is a part, or t.
 func (t *tx) root() *tx { return cmp.Or(t.whole, t) }
@@ -139,7 +136,7 @@ func (c turnConn) Query(ctx context.Context, query string, args ...any) (result 
 		if err != nil {
 			return nil, err
 		}
-		r := &turnRows{Rows: rows, closed: make(chan struct{}), dryRun: c.t.work.gate.DryRun.Load()}
+		r := &turnRows{Rows: rows, closed: make(chan struct{})}
 		result = r
 		return r, nil
 	})
@@ -152,7 +149,6 @@ type turnRows struct {
 	closed chan struct{}
 	once   sync.Once
 	err    error // for Close, if Next has closed the rows
-	dryRun bool
 }
 
 func (r *turnRows) Next() bool {
@@ -179,9 +175,6 @@ func (r *turnRows) Yield(ctx context.Context) error {
 	case <-r.closed:
 		return nil
 	default:
-	}
-	if r.dryRun { // a goroutine that is still publishing must not fail a handler that has returned
-		ctx = context.WithoutCancel(ctx)
 	}
 	select {
 	case <-r.closed:

@@ -21,8 +21,8 @@ var (
 	logNotAtomic = logline.Advisory{
 		Event:   "dry_run_not_atomic",
 		Message: "WARNING: dry run: writes are not yet atomic",
-		Detail:  "With uow.DryRun, every call runs on the pool. Its writes are not rolled back with the handler, so a retry repeats them.",
-		Remedy:  "Review the other dry_run events and context_lost, and then remove uow.DryRun.",
+		Detail:  "With uow.DryRun, every call runs on the pool. Its writes are not rolled back with the handler, so a retry repeats them. Messages in the handler's transaction are rolled back, so a retry that finds those writes can lose them.",
+		Remedy:  "Set SeparateInDryRun on the outbox publishers whose messages describe those writes. Review the other dry_run events and context_lost, and then remove uow.DryRun.",
 	}
 	logCommit = logline.Advisory{
 		Event:   "dry_run_commit",

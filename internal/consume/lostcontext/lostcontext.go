@@ -18,6 +18,9 @@ import (
 // The context is lost if its transaction has ended or belongs to another unit of work, or if a
 // handler or Do callback has replaced it.
 func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) {
+	if !errors.Is(err, uow.ErrEnded) && !errors.Is(err, uow.ErrNoTransaction) {
+		return false
+	}
 	api := backend.Of(work)
 	lost := errors.Is(err, uow.ErrEnded) || api.HasUnusableTransaction(ctx) || Possible(ctx) && InUnitOfWork()
 	return lost && api.ReportLostPublish(ctx, err)

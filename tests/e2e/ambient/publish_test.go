@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -50,6 +49,9 @@ func lostEvent(id string) *message.Message { return event(context.Background(), 
 var publishings = []publishing{
 	{name: "with the context", run: func(ctx context.Context, p *publishers) error {
 		return errors.Join(p.plain.Publish("events", event(ctx, "a")), p.auto.Publish("events", event(ctx, "b")))
+	}},
+	{name: "SeparateInDryRun", dryRun: "a", run: func(ctx context.Context, p *publishers) error {
+		return p.outbox.Publisher(outboxstore.PublisherConfig{SeparateInDryRun: true}).Publish("events", event(ctx, "a"))
 	}},
 	{name: "detached", dryRun: "a", ambient: "a", run: func(ctx context.Context, p *publishers) error {
 		return p.auto.Publish("events", event(uow.Detach(ctx), "a"))
@@ -229,19 +231,60 @@ func TestA29_HandlerThatPublishesWithoutTheContext(t *testing.T) {
 	}
 }
 
-// A broker's publisher allows concurrent calls, also while the handler returns.
+// guidePublisher is the publisher of docs/migrating.md.
+func (f *fixture) guidePublisher() message.Publisher {
+	return outboxstore.New(f.work).Publisher(outboxstore.PublisherConfig{AutoCommit: true, SeparateInDryRun: true})
+}
+
+// The handler publishes only if it has made the charge, and then fails once. In a dry run, its retry finds the charge.
+func TestA29_IdempotentHandlerLosesNoEventInADryRun(t *testing.T) {
+	for kind, cfg := range map[string]router.SubscriberConfig{"separate": {}, "shared": {Batch: 4}} {
+		for _, mode := range modes[1:] {
+			t.Run(kind+"/"+mode, func(t *testing.T) {
+				t.Parallel()
+				s, queue, ids := newStage(t, "pgx", mode), fake.NewQueue(4, 4), orders(4)
+				events := s.guidePublisher()
+				var failed sync.Map
+				queue.Send(ids...)
+				log := s.serve(t, func(r *router.Router) {
+					r.AddConsumerHandler("billing", "orders", router.Configure(queue, cfg), func(msg *message.Message) error {
+						ctx, charged := msg.Context(), false
+						err := s.std.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM charges WHERE order_id = $1)`, msg.UUID).Scan(&charged)
+						if err != nil || charged {
+							return err
+						}
+						err = errors.Join(s.exec(ctx, insert(msg.UUID)), events.Publish("events", event(ctx, msg.UUID)))
+						if _, again := failed.LoadOrStore(msg.UUID, true); !again {
+							return errInjected
+						}
+						return err
+					})
+				})
+				s.await(t, log, processed, len(ids))
+				require.Equal(t, ids, s.committed(t))
+				require.Equal(t, ids, s.events(t))
+			})
+		}
+	}
+}
+
+// A broker's publisher allows concurrent calls, also while the handler returns and afterward.
 func TestA29_DryRunPublishesFromGoroutines(t *testing.T) {
-	captureDefaultLog(t)
+	out := captureDefaultLog(t)
 	for _, driver := range []string{"postgres", "mariadb", "pgxpool"} {
 		t.Run(driver, func(t *testing.T) {
 			s, ids := newStage(t, driver, "dry run"), orders(16)
-			events := outboxstore.New(s.work).Publisher()
+			events := s.guidePublisher()
 			var all sync.WaitGroup
 			published := make(chan struct{}, len(ids))
 			delivery, cancel := context.WithCancel(t.Context())
+			out.Reset()
 			err := s.work.Do(delivery, func(ctx context.Context) error {
-				for _, id := range ids {
+				for i, id := range ids {
 					all.Go(func() {
+						if i == 0 {
+							<-delivery.Done()
+						}
 						assert.NoError(t, events.Publish("events", event(ctx, id)))
 						published <- struct{}{}
 					})
@@ -253,6 +296,7 @@ func TestA29_DryRunPublishesFromGoroutines(t *testing.T) {
 			all.Wait()
 			require.NoError(t, err)
 			require.Equal(t, ids, s.events(t))
+			require.Contains(t, out.String(), "context_lost")
 		})
 	}
 }
@@ -275,19 +319,17 @@ func TestA29_InboxPublisherWithOwnLogsALostContext(t *testing.T) {
 	})
 }
 
-// The handler returns while a goroutine reads the result of an insert, as Publish does.
-func TestA29_DryRunWaitsForTheRowsOfAStore(t *testing.T) {
-	t.Parallel()
-	s := newStage(t, "pgxpool", "dry run")
-	var reading sync.WaitGroup
-	defer reading.Wait()
-	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
-		rows := must(must(s.work.StoreConn(ctx)).Query(ctx, insert("a")+" RETURNING 1"))
-		reading.Go(func() {
-			time.Sleep(50 * time.Millisecond) // a slow reader
-			assert.NoError(t, rows.Close())
-		})
-		return nil
-	}))
-	require.Equal(t, []string{"a"}, s.committed(t))
+// vettingStore rejects every message.
+type vettingStore struct{ *inboxstore.Store }
+
+func (vettingStore) Accept(context.Context, ...inboxstore.Envelope) ([]inboxstore.Result, error) {
+	return nil, errInjected
+}
+
+func TestA29_InboxPublisherWithOwnCallsAcceptFirst(t *testing.T) {
+	onDrivers(t, []string{"sqlite"}, func(t *testing.T, f *fixture) {
+		events := must(inboxstore.NewPublisher(vettingStore{inboxstore.New(f.work)}, inboxstore.PublisherConfig{Own: true}))
+		require.ErrorIs(t, events.Publish("events", lostEvent("a")), errInjected)
+		require.Empty(t, f.events(t))
+	})
 }

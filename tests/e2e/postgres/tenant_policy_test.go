@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"context"
+	"database/sql"
 	"os"
 	"regexp"
 	"strings"
@@ -20,8 +21,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-func createInvoice(ctx context.Context, msg *message.Message) error {
-	tx, err := uow.Tx[*sqlx.Tx](ctx)
+func createInvoice(msg *message.Message) error {
+	ctx := msg.Context()
+	tx, err := uow.Tx[*sql.Tx](ctx)
 	if err != nil {
 		return err
 	}
@@ -59,12 +61,17 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 		msg.Metadata.Set("tenant", tenant)
 		return msg
 	}
+	invoice := func(ctx context.Context, msg *message.Message) error {
+		msg = msg.Copy()
+		msg.SetContext(ctx)
+		return createInvoice(msg)
+	}
 	orders := func(consumer string) message.Subscriber {
 		return fake.Prefetched(order(consumer+"-1", "acme"), order(consumer+"-2", "globex"), order(consumer+"-3", "acme"), order(consumer+"-4", "globex"))
 	}
 	// bill returns an event with the tenants whose invoices the handler can see.
 	bill := func(ctx context.Context, msg *message.Message) ([]*message.Message, error) {
-		if err := createInvoice(ctx, msg); err != nil {
+		if err := invoice(ctx, msg); err != nil {
 			return nil, err
 		}
 		tx, err := uow.Tx[*sqlx.Tx](ctx)
@@ -104,8 +111,8 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 	require.Empty(t, rowSecurityLines(logger))
 
 	err := work.Do(t.Context(), func(ctx context.Context) error {
-		require.NoError(t, createInvoice(ctx, order("first", "acme")))
-		return createInvoice(ctx, order("second", ""))
+		require.NoError(t, invoice(ctx, order("first", "acme")))
+		return invoice(ctx, order("second", ""))
 	})
 	require.ErrorContains(t, err, "violates row-level security policy", "a message without a tenant does not inherit one")
 }
