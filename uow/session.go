@@ -60,6 +60,8 @@ func (s sessionTx) Ended() error {
 
 func (s sessionTx) Joined() bool { return s.t.joined }
 
+func (s sessionTx) OnSQLite() bool { return s.t.work.dialect.Name == dialect.SQLite.Name }
+
 func (s sessionTx) Conflicts(err error) bool { return s.t.work.Class(err) == dialect.Retryable }
 
 func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error {

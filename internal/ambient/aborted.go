@@ -31,6 +31,7 @@ const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or retur
 
 // record notes and returns the error of a call. The same error can arrive several times.
 func (s *Session) record(err error) error {
+	s.suspectRollback(err)
 	switch last := s.failed.Load(); {
 	case err == nil, last != nil && errors.Is(err, last.err):
 	case aborts(err):

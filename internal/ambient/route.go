@@ -20,6 +20,8 @@ type Transaction interface {
 	Ended() error
 	// Joined reports whether the transaction may come from another pool.
 	Joined() bool
+	// OnSQLite reports whether the database is SQLite.
+	OnSQLite() bool
 	// Conflicts reports whether err requires a new transaction.
 	Conflicts(err error) bool
 	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must

@@ -86,6 +86,9 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 	if err := session.settle(ctx); err != nil {
 		return err
 	}
+	if err := s.checkOpen(ctx); err != nil {
+		return err
+	}
 	own := s.Savepoint
 	explicit := own != nil && !own.Callback // the context of a callback outlives its savepoint
 	if explicit && own.ended {

@@ -16,6 +16,7 @@ type Session struct {
 	turn     chan struct{}           // holds a token during a turn
 	conflict atomic.Pointer[error]   // see Scope.Observe
 	failed   atomic.Pointer[failure] // see record
+	suspect  atomic.Pointer[error]   // see Scope.checkOpen
 
 	// The turn guards these fields.
 	reader     Reader       // the result that may still occupy the connection

@@ -1,0 +1,32 @@
+package ambient
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+)
+
+// Some failures make SQLite roll back the whole transaction, such as RAISE(ROLLBACK) in a trigger. Each
+// further statement would then commit separately. The error's code does not reveal the rollback.
+
+// suspectRollback notes the error of a call, if it comes from SQLite.
+func (s *Session) suspectRollback(err error) {
+	if cause := introspect.CodeOf(err).SQLiteError; cause != nil {
+		s.suspect.Store(&cause)
+	}
+}
+
+// checkOpen fails the session if a suspected rollback has happened. The caller has the turn, and has freed
+// the connection.
+func (s Scope) checkOpen(ctx context.Context) error {
+	cause := s.Session.suspect.Swap(nil)
+	if cause == nil || !s.Tx.OnSQLite() {
+		return nil
+	}
+	// BEGIN fails in an open transaction. Otherwise the unit of work rolls back the new transaction.
+	if began := s.Tx.Exec(context.WithoutCancel(ctx), "BEGIN") == nil; !began {
+		return nil
+	}
+	return s.Session.fail(fmt.Errorf("uow: the transaction cannot continue, because SQLite rolled it back after an error (%s); return that error", (*cause).Error()), nil)
+}
