@@ -10,6 +10,7 @@ import (
 
 	"github.com/jmoiron/sqlx"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
@@ -308,7 +309,11 @@ func (c *stdConn) Commit(ctx context.Context) error {
 
 // Rollback rolls back the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Rollback(ctx context.Context) error {
-	return mapEnded(mapClosed(c.end(ctx, c.tx.Rollback)))
+	err := c.end(ctx, c.tx.Rollback)
+	if c.driver.AbandonsStatement && c.watched != nil && dialect.Connection(err) {
+		cancelStatement(ctx, c.watched.native)
+	}
+	return mapEnded(mapClosed(err))
 }
 
 // end commits or rolls back by calling send. The methods of sql.Tx take no context, but the pgx driver

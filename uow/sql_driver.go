@@ -3,6 +3,7 @@ package uow
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"errors"
 	"sync/atomic"
 
@@ -54,6 +55,28 @@ func (c *stdConn) failIfAborted(ctx context.Context) error {
 		_ = c.Rollback(ctx) // fails if the driver has closed the connection, which also rolls back
 	}
 	return mapEnded(err)
+}
+
+// cancelStatement asks PostgreSQL to cancel the statement of a closed connection. The server would otherwise
+// hold the transaction's locks until that statement ends. A failure has only that effect, so it is ignored.
+func cancelStatement(ctx context.Context, native any) {
+	target, _ := introspect.BunCancelTarget(native) // not logged at startup, because Strict would then fail
+	if target == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+	defer cancel()
+	conn, err := target.Dial(ctx)
+	if err != nil {
+		return
+	}
+	defer func() { _ = conn.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	// See CancelRequest in https://www.postgresql.org/docs/current/protocol-message-formats.html
+	const length, code = 16, 80877102
+	if binary.Write(conn, binary.BigEndian, [...]uint32{length, code, target.PID, target.Secret}) == nil {
+		_, _ = conn.Read(make([]byte, 1)) // the server closes the connection when it has processed the request
+	}
 }
 
 // beginHeld begins a SQLite transaction on a connection that stays checked out until after the commit.

@@ -13,6 +13,8 @@ type Driver struct {
 	UnsafePrepared bool
 	// HidesAbort is set if the driver reports the commit of an aborted transaction as a success.
 	HidesAbort bool
+	// AbandonsStatement is set if the driver closes its connection after a timeout without canceling the statement.
+	AbandonsStatement bool
 	// KeepsFailedCommit is set if a connection returns to the pool with an open transaction after a failed commit.
 	KeepsFailedCommit bool
 	// SkipsCanceled is set if Exec can report success without running a statement whose context is canceled.
@@ -27,7 +29,7 @@ var (
 
 	libPQ = &Driver{socket: "c"}
 	pgx   = &Driver{socket: "conn.pgConn.conn"}
-	bun   = &Driver{UnsafePrepared: true, HidesAbort: true} // its read timeout ends a call on a half-open connection
+	bun   = &Driver{UnsafePrepared: true, HidesAbort: true, AbandonsStatement: true} // its read timeout ends a call on a half-open connection
 	mysql = &Driver{socket: "netConn"}
 
 	modernc  = &Driver{}

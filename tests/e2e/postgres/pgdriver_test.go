@@ -35,3 +35,10 @@ func TestA5_BunsDriverLosesNoMessage(t *testing.T) {
 		})
 	}
 }
+
+// The driver does not cancel a statement that times out. It would block the retry and the failure's write.
+func TestB6_TimeoutOnBunsDriverCountsAnAttempt(t *testing.T) {
+	testutil.Extended(t)
+	t.Parallel()
+	conformance.Run(t, conformance.Driver{Dialect: dialect.Postgres, Open: conformance.Named("pg", "")}, "lock wait after a timeout")
+}

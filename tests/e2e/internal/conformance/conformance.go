@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -60,8 +61,11 @@ func (d Driver) cases() []testCase {
 		{"ambient", d.Native == nil, ambient},
 		{"deferred constraint", !d.onMySQL(), deferredConstraint},
 		{"open rows", d.Native == nil, openRows},
+		{"ignored rollback", d.onSQLite(), ignoredRollback},
 		{"isolation levels", true, isolationLevels},
 		{"handler timeout", true, handlerTimeout},
+		{"retry after a timeout", !d.onSQLite(), retryAfterTimeout(5 * time.Second)},
+		{"lock wait after a timeout", d.onPostgres(), retryAfterTimeout(100 * time.Millisecond)},
 		{"statement timeout", d.onPostgres(), statementTimeout},
 		{"lookup timeout", d.onPostgres(), lookupTimeout},
 		{"remedies", d.onSQLite(), remedies},

@@ -197,6 +197,20 @@ func deferredConstraint(s *service) {
 	require.EqualValues(s.t, 1, hooks.Load())
 }
 
+// SQLite rolls back the whole transaction, and the repository continues.
+func ignoredRollback(s *service) {
+	db := uow.Ambient(s.work)
+	defer func() { _ = db.Close() }()
+	require.Error(s.t, s.work.Do(s.t.Context(), func(ctx context.Context) error {
+		var id int
+		require.Error(s.t, db.QueryRowContext(ctx, "INSERT OR ROLLBACK INTO accounts VALUES (1, 0) RETURNING id").Scan(&id))
+		_, err := db.ExecContext(ctx, "INSERT INTO effects VALUES ('a')")
+		return err
+	}))
+	require.NoError(s.t, s.work.Do(s.t.Context(), func(ctx context.Context) error { return s.inTx(ctx, "INSERT INTO effects VALUES ('b')") }))
+	require.Equal(s.t, outcome{effects: 1}, s.outcome())
+}
+
 // The commit of database/sql closes rows that the application has left open.
 func openRows(s *service) {
 	leaveOpen := func(query string, reads int) error {
@@ -230,6 +244,23 @@ func handlerTimeout(s *service) {
 	}
 	s.middlewares = []message.HandlerMiddleware{middleware.Timeout(3 * time.Second)}
 	s.failsOnce(func(ctx context.Context) error { return s.inTx(ctx, slow) })
+}
+
+// A driver may leave the canceled statement running, so that the immediate retry waits for its inbox row. That wait
+// ends with the timeout or with lockWait. The first failure must still count.
+func retryAfterTimeout(lockWait time.Duration) func(*service) {
+	return func(s *service) {
+		slow := "SELECT pg_sleep(600)"
+		if s.onMySQL() {
+			slow = "DO SLEEP(3)" // the driver cannot cancel it
+		}
+		s.inbox = inboxstore.New(s.work, inboxstore.LockWait(lockWait))
+		s.middlewares = []message.HandlerMiddleware{middleware.Timeout(time.Second)}
+		s.serve(router.Config{Retry: router.Retry{Tries: 2, MaxAttempts: 1}}, router.SubscriberConfig{}, func(msg *message.Message) error {
+			return s.inTx(msg.Context(), slow)
+		}).send("a")
+		require.Equal(s.t, outcome{dead: 1}, s.outcome())
+	}
 }
 
 func statementTimeout(s *service) {

@@ -1,0 +1,37 @@
+package introspect
+
+import (
+	"context"
+	"database/sql/driver"
+	"net"
+)
+
+// CancelTarget holds what a PostgreSQL cancel request needs.
+type CancelTarget struct {
+	PID, Secret uint32
+	Dial        func(context.Context) (net.Conn, error) // connects as the driver does
+}
+
+// BunCancelTarget reads a connection of bun's driver, which can be wrapped or closed. It returns nil for other
+// drivers. It reads only fields that do not change after connecting.
+func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
+	defer recoverAs(&err, conn)
+	found, inner := unwrapDriver[driver.Conn](conn)
+	if found != bun {
+		return nil, nil
+	}
+	r, config := read(inner), "conf"
+	if _, missing := r.lookup(config); missing {
+		config = "cfg" // older versions
+	}
+	network, address := r.string(config+".Network"), r.string(config+".Addr")
+	dial := fieldAs[func(context.Context, string, string) (net.Conn, error)](r, config+".Dialer")
+	target := &CancelTarget{
+		PID: uint32(r.int("processID")), Secret: uint32(r.int("secretKey")),
+		Dial: func(ctx context.Context) (net.Conn, error) { return dial(ctx, network, address) },
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	return target, nil
+}
