@@ -64,7 +64,6 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		ctx, d, original := msg.Context(), delivery.Of(msg), delivery.Capture(msg)
 		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
 		delays.Reset()
-		var previous error
 		for try := 1; ctx.Err() == nil; try++ {
 			msg.SetContext(ctx) // the previous try may have left a canceled context
 			original.Restore(msg)
@@ -73,12 +72,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			if err == nil { // a middleware can nack the message and drop the error
 				err = unlessNacked(msg, nil)
 			}
-			if previous != nil && ctx.Err() == nil && timedOutWaiting(err) { // that can recur on every delivery, so the failure must count
-				d.Report(delivery.Failed, previous)
-				original.Restore(msg)
-				return nil, previous
-			}
-			if previous = err; err != nil {
+			if err != nil {
 				d.Report(delivery.Failed, err)
 			}
 			if isPaused(err) { // the delivery continues after the pause, or is stored
@@ -102,12 +96,6 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		}
 		return nil, ctx.Err()
 	}
-}
-
-// timedOutWaiting reports whether a middleware's timeout has interrupted a run that had not failed. On MySQL, for
-// example, a retry waits for the inbox row until the server has finished a canceled statement.
-func timedOutWaiting(err error) bool {
-	return inbox.Transient(err) && errors.Is(err, inbox.ErrInterrupted) && errors.Is(err, context.DeadlineExceeded) && !isPaused(err)
 }
 
 // markPermanent wraps an error in [Permanent] if it is marked with backoff.Permanent, or if it is

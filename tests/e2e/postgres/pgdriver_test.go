@@ -40,5 +40,5 @@ func TestA5_BunsDriverLosesNoMessage(t *testing.T) {
 func TestB6_TimeoutOnBunsDriverCountsAnAttempt(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	conformance.Run(t, conformance.Driver{Dialect: dialect.Postgres, Open: conformance.Named("pg", "")}, "lock wait after a timeout")
+	conformance.Run(t, conformance.Driver{Dialect: dialect.Postgres, Open: conformance.Named("pg", "")}, "retry after a timeout")
 }

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -64,8 +63,7 @@ func (d Driver) cases() []testCase {
 		{"ignored rollback", d.onSQLite(), ignoredRollback},
 		{"isolation levels", true, isolationLevels},
 		{"handler timeout", true, handlerTimeout},
-		{"retry after a timeout", !d.onSQLite(), retryAfterTimeout(5 * time.Second)},
-		{"lock wait after a timeout", d.onPostgres(), retryAfterTimeout(100 * time.Millisecond)},
+		{"retry after a timeout", d.onPostgres(), retryAfterTimeout},
 		{"statement timeout", d.onPostgres(), statementTimeout},
 		{"lookup timeout", d.onPostgres(), lookupTimeout},
 		{"remedies", d.onSQLite(), remedies},

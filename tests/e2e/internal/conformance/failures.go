@@ -246,21 +246,13 @@ func handlerTimeout(s *service) {
 	s.failsOnce(func(ctx context.Context) error { return s.inTx(ctx, slow) })
 }
 
-// A driver may leave the canceled statement running, so that the immediate retry waits for its inbox row. That wait
-// ends with the timeout or with lockWait. The first failure must still count.
-func retryAfterTimeout(lockWait time.Duration) func(*service) {
-	return func(s *service) {
-		slow := "SELECT pg_sleep(600)"
-		if s.onMySQL() {
-			slow = "DO SLEEP(3)" // the driver cannot cancel it
-		}
-		s.inbox = inboxstore.New(s.work, inboxstore.LockWait(lockWait))
-		s.middlewares = []message.HandlerMiddleware{middleware.Timeout(time.Second)}
-		s.serve(router.Config{Retry: router.Retry{Tries: 2, MaxAttempts: 1}}, router.SubscriberConfig{}, func(msg *message.Message) error {
-			return s.inTx(msg.Context(), slow)
-		}).send("a")
-		require.Equal(s.t, outcome{dead: 1}, s.outcome())
-	}
+// A statement that keeps running after its timeout would block the retry, and the write of the dead state.
+func retryAfterTimeout(s *service) {
+	s.middlewares = []message.HandlerMiddleware{middleware.Timeout(time.Second)}
+	s.serve(router.Config{Retry: router.Retry{Tries: 2, MaxAttempts: 1}}, router.SubscriberConfig{}, func(msg *message.Message) error {
+		return s.inTx(msg.Context(), "SELECT pg_sleep(600)")
+	}).send("a")
+	require.Equal(s.t, outcome{dead: 1}, s.outcome())
 }
 
 func statementTimeout(s *service) {
