@@ -315,7 +315,9 @@ func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, 
 		backend.Of(work).ReportSeparateCommit(ctx)
 		return p.store.AcceptOwn(ctx, envelopes...)
 	case lostcontext.Report(ctx, work, err):
-		return p.store.AcceptOwn(context.WithoutCancel(ctx), envelopes...)
+		ctx, cancel := lostcontext.Separate(ctx)
+		defer cancel()
+		return p.store.AcceptOwn(ctx, envelopes...)
 	}
 	return results, err
 }

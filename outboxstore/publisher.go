@@ -31,7 +31,8 @@ type PublisherConfig struct {
 	// SeparateInDryRun makes Publish commit every message in a separate transaction while the pool has an
 	// ambient database with [uow.DryRun]. Otherwise a handler's failure would roll back its messages, but not
 	// its writes. The field has no effect without a dry run. Do not set it if the messages describe writes
-	// in the handler's transaction, such as those of [uow.Tx]. See docs/repositories.md#dry-run.
+	// in the handler's transaction, such as those of [uow.Tx], or come from a dead hook. See
+	// docs/repositories.md#dry-run.
 	SeparateInDryRun bool
 }
 
@@ -263,10 +264,11 @@ func (p publisher) commit(topic string, all []Envelope) error {
 	return err
 }
 
-// commitSeparately commits messages in a dry run. It ignores cancellation, because most
-// transports cancel the context of a handler that has ended.
+// commitSeparately commits messages in a dry run.
 func (p publisher) commitSeparately(all []Envelope) error {
-	return p.commitIn(uow.Detach(context.WithoutCancel(groupContext(all[0]))), all)
+	ctx, cancel := lostcontext.Separate(groupContext(all[0]))
+	defer cancel()
+	return p.commitIn(ctx, all)
 }
 
 func (p publisher) commitIn(ctx context.Context, all []Envelope) error {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
@@ -64,7 +65,7 @@ func cancelStatement(ctx context.Context, native any) {
 	if target == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second) // short, because the database may be unavailable
 	defer cancel()
 	conn, err := target.Dial(ctx)
 	if err != nil {

@@ -4,9 +4,11 @@ package lostcontext
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -24,6 +26,12 @@ func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) 
 	api := backend.Of(work)
 	lost := errors.Is(err, uow.ErrEnded) || api.HasUnusableTransaction(ctx) || Possible(ctx) && InUnitOfWork()
 	return lost && api.ReportLostPublish(ctx, err)
+}
+
+// Separate returns the context for the separate commit of a dry run. It outlasts ctx, because most transports
+// cancel the context of a handler that has ended. It still ends, because the pool may be deadlocked.
+func Separate(ctx context.Context) (context.Context, context.CancelFunc) {
+	return timeutil.WithGrace(uow.Detach(ctx), 5*time.Second)
 }
 
 // Possible reports whether ctx derives neither from a transaction, from uow.Detach of a

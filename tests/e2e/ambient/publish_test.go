@@ -333,3 +333,17 @@ func TestA29_InboxPublisherWithOwnCallsAcceptFirst(t *testing.T) {
 		require.Empty(t, f.events(t))
 	})
 }
+
+// The callback holds the pool's only connection, so the separate transaction never begins.
+func TestA29_DryRunPublishEndsAfterItsContext(t *testing.T) {
+	t.Parallel()
+	s := newStage(t, "pgx", "dry run")
+	s.pool.SetMaxOpenConns(1)
+	err := s.work.Do(t.Context(), func(ctx context.Context) error {
+		ctx, cancel := context.WithCancel(ctx)
+		cancel()
+		return s.guidePublisher().Publish("events", event(ctx, "a"))
+	})
+	require.ErrorIs(t, err, context.Canceled)
+	require.Empty(t, s.events(t))
+}

@@ -1,0 +1,20 @@
+package timeutil
+
+import (
+	"context"
+	"time"
+)
+
+// WithGrace returns a context that has the values of ctx, and is canceled a grace period after ctx. If ctx is
+// already canceled, that period begins now.
+func WithGrace(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		Sleep(late, grace)
+		cancel()
+	})
+	return late, func() {
+		stop()
+		cancel()
+	}
+}
