@@ -114,12 +114,12 @@ func TestA29_DryRunHasThePoolsResultsAndLogsTheDifferences(t *testing.T) {
 	t.Parallel()
 	for _, driver := range allDrivers[1:] {
 		for _, mode := range modes {
-			t.Run(driver+"/"+mode, func(t *testing.T) { runPatterns(t, newStage(t, driver, mode), mode) })
+			t.Run(driver+"/"+mode, func(t *testing.T) { runPatterns(t, newStage(t, driver, mode), mode, patterns) })
 		}
 	}
 }
 
-func runPatterns(t *testing.T, s stage, mode string) {
+func runPatterns(t *testing.T, s stage, mode string, table []pattern) {
 	var p pattern
 	queue, done := fake.NewQueue(1, 1), make(chan error, 1)
 	log := s.serve(t, func(r *router.Router) {
@@ -139,7 +139,7 @@ func runPatterns(t *testing.T, s stage, mode string) {
 		assert.Equal(t, want, strings.Join(outcome, " "), "%s: %v", id, err)
 		return log.String()[start:]
 	}
-	for _, p = range patterns {
+	for _, p = range table {
 		switch {
 		case p.drivers != nil && !slices.Contains(p.drivers, s.driver):
 		case mode == "ambient" && p.ambient != "":

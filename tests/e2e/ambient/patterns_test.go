@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	entdialect "entgo.io/ent/dialect"
-	entsql "entgo.io/ent/dialect/sql"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/jackc/pgx/v5"
 	"github.com/jmoiron/sqlx"
@@ -66,11 +64,6 @@ var patterns = []pattern{
 	{name: "GORM", drivers: postgresSQL, pool: "a", events: "commit", run: func(ctx context.Context, s *stage) error {
 		s.site = nextLine()
 		return must(gormRepository(s.std, "postgres", true))(ctx, "a")
-	}},
-	{name: "ent", drivers: postgresSQL, pool: "a", events: "commit", run: func(ctx context.Context, s *stage) error {
-		tx := must(s.ent().Tx(ctx))
-		s.site = nextLine()
-		return errors.Join(entInsert(ctx, tx, "a"), tx.Commit())
 	}},
 	{name: "batch and copy", drivers: nativeOnly, pool: "a b c", run: func(ctx context.Context, s *stage) error {
 		assert.NoError(s.t, s.batch(ctx, insert("a")).Close())
@@ -173,12 +166,6 @@ var patterns = []pattern{
 		defer func() { _ = tx.rollback(ctx) }()
 		return s.exec(ctx, insert("audit"))
 	}},
-	{name: "ent's audit before a rollback", drivers: postgresSQL, pool: "audit", ambient: "failed", events: "rollback", run: func(ctx context.Context, s *stage) error {
-		s.site = nextLine()
-		tx := must(s.ent().Tx(ctx))
-		defer func() { _ = tx.Rollback() }()
-		return entInsert(ctx, s.ent(), "audit")
-	}},
 	{name: "event before a rollback", ambient: "failed", events: "rollback", run: func(ctx context.Context, s *stage) error {
 		s.site = nextLine()
 		tx := must(s.begin(ctx))
@@ -218,10 +205,6 @@ var patterns = []pattern{
 			return errors.Join(s.exec(ctx, `UPDATE charges SET order_id = 'charging'`), s.exec(context.Background(), markPaid))
 		},
 	},
-	{name: "ent without the context", drivers: postgresSQL, pool: "a", ambient: "failed", events: "context_lost", run: func(_ context.Context, s *stage) error {
-		s.site = nextLine()
-		return entInsert(context.Background(), s.ent(), "a")
-	}},
 	{name: "goroutine without the context", drivers: postgresDrivers, pool: "paid", ambient: "a", unseen: "A call on the pool itself", run: func(ctx context.Context, s *stage) error {
 		return errors.Join(s.exec(ctx, insert("a")), inGoroutine(func() error { return s.exec(context.Background(), markPaid) }))
 	}},
@@ -333,13 +316,6 @@ func (s *stage) batch(ctx context.Context, statement string) pgx.BatchResults {
 	var b pgx.Batch
 	b.Queue(statement)
 	return s.pgx.SendBatch(ctx, &b)
-}
-
-// ent returns the driver that a generated client uses. The tests of package entuow run such a client.
-func (s *stage) ent() entdialect.Driver { return entsql.OpenDB(entdialect.Postgres, s.std) }
-
-func entInsert(ctx context.Context, on entdialect.ExecQuerier, order string) error {
-	return on.Exec(ctx, insert(order), []any{}, nil)
 }
 
 func (f *fixture) publish(ctx context.Context) error {
