@@ -168,6 +168,8 @@ linters:
             - github.com/adhocore/gronx
             - github.com/cenkalti/backoff/v5
             - github.com/sony/gobreaker # the errors of Watermill's CircuitBreaker
+            - golang.org/x/text/cases
+            - golang.org/x/text/unicode/norm
             - go.opentelemetry.io/otel$ # the API only: the user chooses the SDK
             - go.opentelemetry.io/otel/attribute
             - go.opentelemetry.io/otel/codes

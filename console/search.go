@@ -23,6 +23,7 @@ const (
 // does not hold a connection.
 type searcher struct {
 	query    search.Query
+	matcher  *search.Matcher
 	reader   *search.Reader
 	redact   func(detail) (string, error) // nil without Config.Payload
 	deadline time.Time
@@ -38,7 +39,7 @@ func newSearcher(c *console, b *box, f filter, limit time.Duration) *searcher {
 	if !f.Search.Active() {
 		return nil
 	}
-	s := &searcher{query: f.Search, reader: b.contents, deadline: time.Now().Add(limit)}
+	s := &searcher{query: f.Search, matcher: f.Search.Matcher(), reader: b.contents, deadline: time.Now().Add(limit)}
 	if c.cfg.Payload != nil {
 		s.redact = c.redacted
 	}
@@ -104,7 +105,7 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 
 // matches never compares text that Config.Payload redacts.
 func (s *searcher) matches(m search.Message) bool {
-	if !s.query.MatchesMetadata(m) {
+	if !s.matcher.MatchesMetadata(m) {
 		return false
 	}
 	if s.redact != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
@@ -115,13 +116,13 @@ func (s *searcher) matches(m search.Message) bool {
 		}
 		m.Payload = []byte(text)
 	}
-	return s.query.MatchesPayload(m.Payload)
+	return s.matcher.MatchesPayload(m.Payload)
 }
 
 // Caveat explains an empty result.
 func (s *searcher) Caveat() string {
 	if s.redact != nil {
-		return search.Caveat + " This console searches payloads as it displays them, so decoded text can match, and redacted text cannot."
+		return s.query.Caveat() + " This console searches payloads as it displays them, so decoded text can match, and redacted text cannot."
 	}
-	return search.Caveat
+	return s.query.Caveat()
 }

@@ -117,7 +117,7 @@ func TestEmptySearchExplainsItself(t *testing.T) {
 		require.Equal(t, exitOK, r.code, r.stderr)
 		require.Empty(t, decode(t, r.stdout)["messages"])
 		require.Contains(t, r.stderr, "Searched "+searched+" and")
-		require.Contains(t, r.stderr, search.Caveat)
+		require.Contains(t, r.stderr, search.Query{}.Caveat())
 		require.Equal(t, strings.Contains(searched, "dead"), strings.Contains(r.stderr, "--state any"), line)
 		require.NotContains(t, r.stderr, "needle")
 	}

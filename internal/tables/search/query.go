@@ -6,20 +6,15 @@
 package search
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
 // MaxText is the maximum length of each field of a [Query], in bytes.
 const MaxText = 1024
-
-// Caveat explains why a search can have no result although the message exists.
-const Caveat = "Letter case and spaces must match, so search for a single value, such as only an order's number. " +
-	"Processed broker messages keep no payload or metadata. Encrypted or compressed payloads cannot be searched."
 
 // Query selects the messages that match every field that is set.
 type Query struct {
@@ -27,15 +22,39 @@ type Query struct {
 	Payload string
 	// Metadata is a whole metadata entry, as KEY=VALUE or KEY = VALUE. The key ends at the first equals sign.
 	Metadata string
+	// IgnoreCase makes both fields ignore letter case, outer spaces and Unicode normalization.
+	// It only adds matches.
+	IgnoreCase bool
 }
 
-// Active reports whether a field is set.
-func (q Query) Active() bool { return q != Query{} }
+// Active reports whether the query has text to search for.
+func (q Query) Active() bool { return q.Payload != "" || q.Metadata != "" }
+
+// Kind returns "exact" or "case-insensitive".
+func (q Query) Kind() string {
+	if q.IgnoreCase {
+		return "case-insensitive"
+	}
+	return "exact"
+}
+
+// Caveat explains why a search can have no result although the message exists.
+func (q Query) Caveat() string {
+	rule := "Letter case and spaces must match"
+	if q.IgnoreCase {
+		rule = "Punctuation and spaces within the text must match"
+	}
+	return rule + ", so search for a single value, such as only an order's number. " +
+		"Processed broker messages keep no payload or metadata. Encrypted or compressed payloads cannot be searched."
+}
 
 // Validate checks the query. The arguments name its fields in the error, which never quotes the text.
 func (q Query) Validate(payloadField, metadataField string) error {
-	if key, _, found := strings.Cut(q.Metadata, "="); q.Metadata != "" && (!found || key == "") {
+	if key, _, found := strings.Cut(q.Metadata, "="); q.Metadata != "" && (!found || q.trim(key) == "") {
 		return fmt.Errorf("%s must have the form KEY=VALUE, such as correlation_id=42", metadataField)
+	}
+	if q.Payload != "" && q.trim(q.Payload) == "" { // every message would match
+		return fmt.Errorf("%s has only spaces, which a case-insensitive search ignores; enter some text, or leave it out", payloadField)
 	}
 	return errors.Join(validateText(payloadField, q.Payload), validateText(metadataField, q.Metadata))
 }
@@ -50,79 +69,13 @@ func validateText(field, text string) error {
 	return nil
 }
 
-// MatchesMetadata reports whether m has the metadata entry of the query, if any.
-func (q Query) MatchesMetadata(m Message) bool {
-	if q.Metadata == "" {
-		return true
+// trim removes the outer spaces of text if the query ignores them.
+func (q Query) trim(text string) string {
+	if q.IgnoreCase {
+		return strings.TrimFunc(text, IsSpace)
 	}
-	key, want, _ := strings.Cut(q.Metadata, "=")
-	if strings.HasSuffix(key, " ") && strings.HasPrefix(want, " ") { // as the CLI prints an entry
-		key, want = key[:len(key)-1], want[1:]
-	}
-	value, found := m.entries()[key]
-	return found && value == want
+	return text
 }
 
-// MatchesPayload reports whether payload contains the text of the query, if any.
-//
-// JSON encoders spell the same value differently, and the console indents it. A JSON payload therefore
-// also matches with its escapes decoded, and with or without a space after the colons.
-func (q Query) MatchesPayload(payload []byte) bool {
-	text := []byte(q.Payload)
-	if bytes.Contains(payload, text) {
-		return true
-	}
-	if !bytes.ContainsRune(payload, '\\') && !bytes.ContainsAny(text, ":,[]{}") { // no other spelling can match
-		return false
-	}
-	var compact bytes.Buffer
-	if json.Compact(&compact, bytes.TrimPrefix(payload, []byte("\ufeff"))) != nil {
-		return false
-	}
-	for _, s := range []spelling{{}, {spaced: true}, {decoded: true}, {spaced: true, decoded: true}} {
-		if bytes.Contains(s.of(compact.Bytes()), text) {
-			return true
-		}
-	}
-	return false
-}
-
-// spelling is a way to write a JSON value.
-type spelling struct {
-	spaced  bool // a space follows the colon of each key
-	decoded bool // strings have no escapes
-}
-
-// of rewrites valid, compact JSON.
-func (s spelling) of(compact []byte) []byte {
-	out := make([]byte, 0, len(compact)+len(compact)/4)
-	for len(compact) > 0 {
-		token := compact[:1]
-		if token[0] == '"' {
-			token = firstString(compact)
-		}
-		compact = compact[len(token):]
-		switch {
-		case s.spaced && token[0] == ':':
-			out = append(out, ": "...)
-		case s.decoded && bytes.ContainsRune(token, '\\'):
-			var value string
-			_ = json.Unmarshal(token, &value) // cannot fail: the token is a valid string
-			out = append(out, `"`+value+`"`...)
-		default:
-			out = append(out, token...)
-		}
-	}
-	return out
-}
-
-// firstString returns the JSON string at the start of data, with its quotes.
-func firstString(data []byte) []byte {
-	end := 1
-	for ; data[end] != '"'; end++ {
-		if data[end] == '\\' {
-			end++
-		}
-	}
-	return data[:end+1]
-}
+// IsSpace reports whether r is white space. It includes the zero-width spaces that pasted text can have.
+func IsSpace(r rune) bool { return unicode.IsSpace(r) || r == '\u200b' || r == '\ufeff' }

@@ -21,10 +21,10 @@ func TestE13_PayloadTextIsLiteral(t *testing.T) {
 		{`not JSON: M\u00fcller`, []string{`M\u00fc`}, []string{"Müller"}},
 	} {
 		for _, text := range c.hits {
-			require.True(t, Query{Payload: text}.MatchesPayload([]byte(c.payload)), "%q in %q", text, c.payload)
+			require.True(t, Query{Payload: text}.Matcher().MatchesPayload([]byte(c.payload)), "%q in %q", text, c.payload)
 		}
 		for _, text := range c.misses {
-			require.False(t, Query{Payload: text}.MatchesPayload([]byte(c.payload)), "%q in %q", text, c.payload)
+			require.False(t, Query{Payload: text}.Matcher().MatchesPayload([]byte(c.payload)), "%q in %q", text, c.payload)
 		}
 	}
 }
@@ -37,10 +37,10 @@ func TestE13_MetadataMatchesAWholeEntry(t *testing.T) {
 			"order=526": true, "order = 526": true, "token=YQ==": true, "empty=": true, "name=a&ü": true,
 			"order=52": false, "Order=526": false, "token=526": false, "absent=": false,
 		} {
-			require.Equal(t, want, Query{Metadata: entry}.MatchesMetadata(m), entry)
+			require.Equal(t, want, Query{Metadata: entry}.Matcher().MatchesMetadata(m), entry)
 		}
 		for _, m.Metadata = range []string{"", "null", "order=526", "[]"} {
-			require.False(t, Query{Metadata: "order=526"}.MatchesMetadata(m))
+			require.False(t, Query{Metadata: "order=526"}.Matcher().MatchesMetadata(m))
 		}
 	}
 }
@@ -51,6 +51,8 @@ func TestValidateNamesTheFieldButNotTheText(t *testing.T) {
 		{Metadata: "=secret"}:                    "M must have the form KEY=VALUE",
 		{Payload: strings.Repeat("secret", 200)}: "P has 1200 bytes; use at most 1024",
 		{Payload: "secret\xff"}:                  "P is not text",
+		{Payload: " \u00a0", IgnoreCase: true}:   "P has only spaces",
+		{Metadata: " =secret", IgnoreCase: true}: "M must have the form KEY=VALUE",
 	} {
 		err := q.Validate("P", "M")
 		require.ErrorContains(t, err, want)

@@ -97,6 +97,7 @@ type searcher struct {
 	app      *cli.App
 	box      optional.Box
 	query    search.Query
+	matcher  *search.Matcher
 	reader   *search.Reader
 	progress *cli.Progress
 
@@ -110,7 +111,7 @@ func newSearcher(app *cli.App, db *database.DB, box optional.Box, q search.Query
 	if !q.Active() {
 		return nil
 	}
-	return &searcher{app: app, box: box, query: q, reader: search.NewReader(db.UnitOfWork, box), progress: app.NewProgress("searched")}
+	return &searcher{app: app, box: box, query: q, matcher: q.Matcher(), reader: search.NewReader(db.UnitOfWork, box), progress: app.NewProgress("searched")}
 }
 
 // matching yields the rows of page that match. seq returns a row's number. An error ends the sequence.
@@ -131,7 +132,7 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 				yield(row, err)
 				return
 			}
-			if s.query.MatchesMetadata(m) && s.query.MatchesPayload(m.Payload) && !yield(row, nil) {
+			if s.matcher.MatchesMetadata(m) && s.matcher.MatchesPayload(m.Payload) && !yield(row, nil) {
 				return
 			}
 			i++
@@ -201,7 +202,7 @@ func (s *searcher) explainEmpty(state string) {
 	if state != stateAny {
 		s.app.Notef(`To search every state, run "watermill-inbox %s list --state any" with the same search flags.`, s.box)
 	}
-	s.app.Notef("%s", search.Caveat)
+	s.app.Notef("%s", s.query.Caveat())
 }
 
 // describe returns a text such as "3 dead inbox messages".

@@ -1,0 +1,140 @@
+package search
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// A Matcher compares messages with a valid [Query]. It is not safe for concurrent use.
+type Matcher struct {
+	query  Query
+	folder folder
+
+	text, foldedText       []byte // of Query.Payload
+	key, value             string // of Query.Metadata
+	foldedKey, foldedValue []byte
+}
+
+// Matcher returns a matcher for the query.
+func (q Query) Matcher() *Matcher {
+	m := &Matcher{query: q, text: []byte(q.trim(q.Payload))}
+	m.key, m.value, _ = strings.Cut(q.Metadata, "=")
+	if strings.HasSuffix(m.key, " ") && strings.HasPrefix(m.value, " ") { // as the CLI prints an entry
+		m.key, m.value = m.key[:len(m.key)-1], m.value[1:]
+	}
+	if q.IgnoreCase {
+		m.foldedText = bytes.Clone(m.fold(q.Payload))
+		m.foldedKey, m.foldedValue = bytes.Clone(m.fold(m.key)), bytes.Clone(m.fold(m.value))
+	}
+	return m
+}
+
+// fold returns the folded form of text without its outer spaces. It is valid until the next call.
+func (m *Matcher) fold(text string) []byte { return m.folder.fold([]byte(m.query.trim(text))) }
+
+// MatchesMetadata reports whether msg has the metadata entry of the query, if any.
+func (m *Matcher) MatchesMetadata(msg Message) bool {
+	return m.query.Metadata == "" || m.Entry(msg) != ""
+}
+
+// Entry returns the metadata entry of msg that matches, as KEY=VALUE, or "" if there is none.
+func (m *Matcher) Entry(msg Message) (entry string) {
+	if m.query.Metadata == "" {
+		return ""
+	}
+	entries := msg.entries()
+	if value, found := entries[m.key]; found && value == m.value {
+		return m.key + "=" + value
+	}
+	if m.query.IgnoreCase {
+		for key, value := range entries {
+			if bytes.Equal(m.fold(key), m.foldedKey) && bytes.Equal(m.fold(value), m.foldedValue) {
+				entry = max(entry, key+"="+value) // the result must not depend on the map's order
+			}
+		}
+	}
+	return entry
+}
+
+// MatchesPayload reports whether payload contains the text of the query, if any.
+//
+// JSON encoders spell the same value differently, and the console indents it. A JSON payload therefore
+// also matches with its escapes decoded, and with or without a space after the colons.
+func (m *Matcher) MatchesPayload(payload []byte) bool {
+	_, found := m.matchingSpelling(payload)
+	return found
+}
+
+// matchingSpelling returns payload, or the first other spelling of it that contains the text.
+func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
+	if m.contains(payload) {
+		return payload, true
+	}
+	const syntax = ":,[]{}"
+	if !bytes.ContainsRune(payload, '\\') && !bytes.ContainsAny(m.text, syntax) && !bytes.ContainsAny(m.foldedText, syntax) {
+		return nil, false // no other spelling can match
+	}
+	var compact bytes.Buffer
+	if json.Compact(&compact, bytes.TrimPrefix(payload, []byte("\ufeff"))) != nil {
+		return nil, false
+	}
+	for _, s := range []spelling{{}, {spaced: true}, {decoded: true}, {spaced: true, decoded: true}} {
+		if other := s.of(compact.Bytes()); m.contains(other) {
+			return other, true
+		}
+	}
+	return nil, false
+}
+
+// contains always tries the exact text, because folding can join its last letter with a following mark.
+func (m *Matcher) contains(content []byte) bool {
+	return bytes.Contains(content, m.text) || m.query.IgnoreCase && bytes.Contains(m.folder.fold(content), m.foldedText)
+}
+
+// Match is an occurrence of the search text in a payload. Its slices share the payload's memory.
+type Match struct {
+	Before, Text, After []byte // the payload, in the spelling that matches
+	WholeWord           bool   // the occurrence is not part of a longer word or number
+}
+
+// Locate returns the first occurrence of the text as a whole word, or else its first occurrence.
+// The result is zero if the payload does not match, or if the query has no text for it.
+func (m *Matcher) Locate(payload []byte) Match {
+	content, found := m.matchingSpelling(payload)
+	if !found || len(m.text) == 0 {
+		return Match{}
+	}
+	start, whole := occurrence(content, m.text)
+	end := start + len(m.text)
+	if m.query.IgnoreCase {
+		if at, wholeFolded := occurrence(m.folder.fold(content), m.foldedText); at >= 0 {
+			start, end = m.folder.source(content, at, at+len(m.foldedText))
+			whole = wholeFolded
+		}
+	}
+	return Match{Before: content[:start], Text: content[start:end], After: content[end:], WholeWord: whole}
+}
+
+// occurrence returns the offset of the occurrence that [Matcher.Locate] describes, or -1.
+func occurrence(content, text []byte) (offset int, wholeWord bool) {
+	for end := 0; ; {
+		i := bytes.Index(content[end:], text)
+		if i < 0 {
+			return bytes.Index(content, text), false
+		}
+		start := end + i
+		if end = start + len(text); !splitsWord(content, start) && !splitsWord(content, end) {
+			return start, true
+		}
+	}
+}
+
+// splitsWord reports whether there is a letter or digit on both sides of an offset.
+func splitsWord(content []byte, offset int) bool {
+	before, _ := utf8.DecodeLastRune(content[:offset])
+	after, _ := utf8.DecodeRune(content[offset:])
+	return unicode.In(before, unicode.Letter, unicode.Digit) && unicode.In(after, unicode.Letter, unicode.Digit)
+}

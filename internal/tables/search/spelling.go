@@ -1,0 +1,46 @@
+package search
+
+import (
+	"bytes"
+	"encoding/json"
+)
+
+// spelling is a way to write a JSON value.
+type spelling struct {
+	spaced  bool // a space follows the colon of each key
+	decoded bool // strings have no escapes
+}
+
+// of rewrites valid, compact JSON.
+func (s spelling) of(compact []byte) []byte {
+	out := make([]byte, 0, len(compact)+len(compact)/4)
+	for len(compact) > 0 {
+		token := compact[:1]
+		if token[0] == '"' {
+			token = firstString(compact)
+		}
+		compact = compact[len(token):]
+		switch {
+		case s.spaced && token[0] == ':':
+			out = append(out, ": "...)
+		case s.decoded && bytes.ContainsRune(token, '\\'):
+			var value string
+			_ = json.Unmarshal(token, &value) // cannot fail: the token is a valid string
+			out = append(out, `"`+value+`"`...)
+		default:
+			out = append(out, token...)
+		}
+	}
+	return out
+}
+
+// firstString returns the JSON string at the start of data, with its quotes.
+func firstString(data []byte) []byte {
+	end := 1
+	for ; data[end] != '"'; end++ {
+		if data[end] == '\\' {
+			end++
+		}
+	}
+	return data[:end+1]
+}
