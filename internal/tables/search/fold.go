@@ -7,7 +7,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxCached limits the number of characters whose folded form a folder stores.
+// maxCached limits folder.combined.
 const maxCached = 8192
 
 // A folder converts text to its folded form, in which texts are equal if they differ only in letter case
@@ -16,8 +16,16 @@ const maxCached = 8192
 // It converts a character at a time, with its combining marks. That lets it skip the Unicode tables
 // for ASCII, and map a position in the result back to the text.
 type folder struct {
-	cached map[string]string
 	buffer []byte
+
+	// Package norm takes several times as long as reading a message, so its results are cached.
+	runes    [256]*[256]foldedRune // by the two bytes of a rune below U+10000
+	combined map[string]string     // other characters
+}
+
+type foldedRune struct {
+	text   string
+	starts bool // the rune never combines with the previous one
 }
 
 // fold returns the folded form of text, which is valid until the next call.
@@ -54,19 +62,39 @@ func (f *folder) source(text []byte, start, end int) (from, to int) {
 
 // character returns the folded form and the size of the first character of text.
 func (f *folder) character(text []byte) (folded string, size int) {
-	if r, n := utf8.DecodeRune(text); r == utf8.RuneError {
-		return string(text[:n]), n
+	r, size := utf8.DecodeRune(text)
+	if r == utf8.RuneError {
+		return string(text[:size]), size
+	}
+	if next, _ := utf8.DecodeRune(text[size:]); max(r, next) <= 0xffff && f.lookup(next).starts {
+		return f.lookup(r).text, size
 	}
 	size = norm.NFKC.NextBoundary(text, true)
-	folded, found := f.cached[string(text[:size])]
+	folded, found := f.combined[string(text[:size])]
 	if !found {
-		if f.cached == nil || len(f.cached) == maxCached {
-			f.cached = map[string]string{}
+		if f.combined == nil || len(f.combined) == maxCached {
+			f.combined = map[string]string{}
 		}
-		folded = string(norm.NFKC.Bytes(cases.Fold().Bytes(norm.NFKD.Bytes(text[:size]))))
-		f.cached[string(text[:size])] = folded
+		folded = foldString(string(text[:size]))
+		f.combined[string(text[:size])] = folded
 	}
 	return folded, size
+}
+
+func (f *folder) lookup(r rune) *foldedRune {
+	page := &f.runes[r>>8]
+	if *page == nil {
+		*page = new([256]foldedRune)
+	}
+	entry := &(*page)[r&0xff]
+	if entry.text == "" {
+		*entry = foldedRune{foldString(string(r)), norm.NFKC.PropertiesString(string(r)).BoundaryBefore()}
+	}
+	return entry
+}
+
+func foldString(text string) string {
+	return norm.NFKC.String(cases.Fold().String(norm.NFKD.String(text)))
 }
 
 // plainLength returns the number of leading ASCII bytes that no combining mark can follow.
