@@ -106,6 +106,7 @@ type row struct {
 
 	msgrow.Mark        // set by readMarks
 	Hold        string // "blocked", "paused" or empty; set by readHolds
+	Match       *match // set by a search
 
 	part     int  // which scan of a chain found the row
 	recorded bool // the stored message also has a failure record

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,115 +20,11 @@ const (
 	// changeTime limits how long one request runs an action on all messages that match a filter.
 	// The result page then reports the progress and has a Continue button.
 	changeTime = 15 * time.Second
-	// countTime is how long the confirmation page counts messages. It counts for longer if it has
-	// not yet found a match.
-	countTime = 150 * time.Millisecond
 	// typedAbove is the most messages that a user can discard or cancel without typing their count.
 	typedAbove = 100
-	// shown is the number of sample messages on the confirmation page.
-	shown = 5
 	// named is the maximum number of message IDs in a log line.
 	named = 20
 )
-
-// count counts the messages that o applies to and returns the first few. If next is set, counting
-// stopped there. reused is the number of "reused-" rows that a replay includes if they are
-// selected by number, and otherwise skips.
-func (c *console) count(ctx context.Context, o order, s *searcher) (n, reused int, next place, first []row, err error) {
-	if len(o.Seqs) > 0 {
-		seqs := o.Seqs
-		if o.Name != "replay" { // a replay must find every "reused-" row
-			seqs = seqs[:min(len(seqs), shown)]
-		}
-		first, err = o.box.rows(ctx, seqs)
-		first = o.applicable(first)
-		if n = len(o.Seqs); n <= shown {
-			n = len(first)
-		}
-		return n, o.reusedIn(first...), place{}, first[:min(len(first), shown)], err
-	}
-	t, _ := tabOf(o.box, o.state)
-	began, f := time.Now(), o.settled()
-	f.after, reused = cmp.Or(o.countFrom, f.after), o.reusedEarlier
-	err = c.walk(ctx, o.box, t, f, s, func(found []row, end place) (bool, error) {
-		rows, skipped := o.withoutReused(o.taken(found))
-		reused += skipped
-		first = append(first, rows[:min(len(rows), shown-len(first))]...)
-		n += len(rows)
-		next = end
-		return n < counted && (n == 0 || s != nil || time.Since(began) < countTime), nil
-	})
-	return n, reused, next, first, err
-}
-
-// confirm serves the confirmation page of an action.
-func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
-	o, err := c.parseOrder(r.URL.Query())
-	switch {
-	case err != nil:
-		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
-		return
-	case !o.allows(a):
-		c.forbid(w, r, a, "")
-		return
-	}
-	c.question(w, r, a, o, nil)
-}
-
-// question renders the confirmation page, with the number of affected messages and a sample. If
-// fault is not nil, the page shows it as the reason why the previous confirmation was rejected.
-func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o order, fault error) {
-	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
-	defer cancel()
-	var err error
-	if o.Last == 0 && len(o.Seqs) == 0 {
-		o.Last, err = o.box.last(ctx)
-	}
-	var n, reused int
-	var next place
-	var first []row
-	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2)
-	if err == nil {
-		n, reused, next, first, err = c.count(ctx, o, s)
-	}
-	more := next != place{}
-	if paused := s != nil && more && timedOut(ctx, err); err != nil && !paused {
-		c.failed(ctx, w, r, a, err)
-		return
-	}
-	if s != nil { // the search may have used the whole timeout
-		ctx, cancel = context.WithTimeout(r.Context(), c.cfg.Timeout)
-		defer cancel()
-	}
-	t, _ := tabOf(o.box, o.state)
-	cut, err := c.cut(ctx, o.box, t, o.filter)
-	if err != nil {
-		c.failed(ctx, w, r, a, err)
-		return
-	}
-	if more && n == 0 { // only a search stops before its first match
-		o.countFrom, o.reusedEarlier = next, reused
-	}
-	var previews map[int64]preview
-	if s != nil { // show why the messages match
-		heads, unread := c.heads(ctx, o.box, first, a)
-		previews = c.previews(ctx, heads, unread)
-	}
-	var none did
-	if n == 0 {
-		c.explain(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
-	}
-	status := http.StatusOK
-	if fault != nil {
-		status = http.StatusBadRequest
-	}
-	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
-		"Order": o, "Count": n, "More": more, "First": first, "Typed": o.Loses && (n > typedAbove || more), "Fault": fault, "Tab": t, "Cut": cut && len(o.Seqs) == 0,
-		"Unchanged": none.Unchanged, "Reused": reused, "Previews": previews, "Search": s, "Reached": t.reached(next),
-		// If the page shows every match, the action takes their numbers instead of searching again.
-		"ByNumber": s != nil && len(o.Seqs) == 0 && !more && n == len(first),
-	})
-}
 
 // readForm parses the request's form and reports whether it succeeded. On failure it responds with
 // an error page.
@@ -167,7 +62,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		}
 	}
 	answerLater(w)
-	s := newSearcher(c, o.box, o.filter, changeTime)
+	s := newSearcher(c, o.box, o.filter, changeTime, 0)
 	did, err := c.carryOut(r.Context(), o, s)
 	fields := watermill.LogFields{"asked": did.Asked, "changed": did.Changed.Changed}
 	if len(o.Seqs) > 0 {
@@ -185,6 +80,11 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
 	o.Skipped += did.Skipped
+	if o.listed != nil { // a retried message can fail again before the user continues
+		if o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return did.seen[seq] }); len(o.listed) == 0 {
+			did.next = place{}
+		}
+	}
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why, "Search": s, "Reached": did.next.seq,
 		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
@@ -217,6 +117,9 @@ type did struct {
 	outboxstore.Changed
 	ids  []string // the IDs of the first messages, for the log
 	next place    // where to continue, if the request reached a limit
+	// seen holds the unfinished messages that the action has reached. A retried message that fails
+	// again gets a later due time, so the scan can reach it twice.
+	seen map[int64]bool
 
 	Unchanged []string // one sentence per message that was not changed
 	inspected int      // the messages read so far to write those sentences
@@ -244,10 +147,9 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 	if o.Name == "cancel" {
 		chunk = 1 // each message takes a transaction, so check the time after each
 	}
-	// A retried message that fails again gets a later due time, so the scan can reach it twice.
-	seen := map[int64]bool{}
+	all.seen = map[int64]bool{}
 	err = c.walk(ctx, o.box, o.source(s), o.settled(), s, func(found []row, end place) (bool, error) {
-		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return seen[r.Seq] })
+		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
 		for len(rest) > 0 {
 			passed := rest[:min(len(rest), chunk)]
 			rest = rest[len(passed):]
@@ -257,7 +159,7 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
 				if seqs[i] = r.Seq; !o.Dead() {
-					seen[r.Seq] = true
+					all.seen[r.Seq] = true
 				}
 			}
 			if err := c.applyChunk(ctx, o, &all, seqs, rows); err != nil {

@@ -47,6 +47,10 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		From: strings.TrimSpace(v.Get("from")), To: strings.TrimSpace(v.Get("to")),
 		Search: search.Query{Payload: v.Get("payload"), Metadata: v.Get("metadata")},
 	}
+	if option := v.Get("ignore-case"); option != "" && option != "1" {
+		return f, errors.New(`the parameter "ignore-case" is invalid; set it to 1, or omit it for an exact search`)
+	}
+	f.Search.IgnoreCase = f.Search.Active() && v.Get("ignore-case") != "" // the form also sends it without a search
 	if err := f.Search.Validate(`"Payload contains"`, `"Metadata"`); err != nil {
 		return f, err
 	}
@@ -87,6 +91,9 @@ func (f filter) values() url.Values {
 		if value != "" {
 			v.Set(name, value)
 		}
+	}
+	if f.Search.IgnoreCase {
+		v.Set("ignore-case", "1")
 	}
 	return v
 }
@@ -134,6 +141,18 @@ func (f filter) trimmed() filter {
 
 // Narrow reports whether any filter other than the state is set.
 func (f filter) Narrow() bool { return len(f.Form()) > 0 }
+
+// Everywhere returns the query string that applies only the search, to the messages in any state.
+func (f filter) Everywhere() template.URL { return filter{State: anyState, Search: f.Search}.Query() }
+
+// IgnoringCase returns the query string of the first page of the same search, without regard to letter
+// case. It returns "" if the text is not valid for such a search.
+func (f filter) IgnoringCase() template.URL {
+	if f.Search.IgnoreCase = true; f.Search.Validate("", "") != nil {
+		return ""
+	}
+	return f.Query()
+}
 
 // Continued reports whether the list starts at a cursor.
 func (f filter) Continued() bool { return f.after != place{} }

@@ -37,7 +37,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		}
 		f.State = t.State
 		var p page
-		asked, s := f, newSearcher(c, b, f, c.cfg.Timeout/2)
+		asked, s := f, newSearcher(c, b, f, c.cfg.Timeout/2, 2*pageSize) // a retrying list can find a message twice
 		readPage := func(ctx context.Context) (err error) {
 			f = asked
 			p, err = c.page(ctx, b, t, f, s)
@@ -98,7 +98,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		}
 		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
 			"Box": b.name, "Tabs": tabsWith(b, t, f), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": confirmReused(c.offered(b, t, a), p.Rows...),
-			"Counts": counts, "Search": s, "Previews": previews, "Pauses": c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
+			"Links": pageLinksOf(f, r.URL.Query()[earlierPages], p), "Counts": counts, "Search": s, "Previews": previews, "Pauses": c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
 		})
 	}
 }

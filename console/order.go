@@ -22,6 +22,7 @@ type order struct {
 	Seqs    []int64   // the selected messages; if empty, all that match the filter
 	At      time.Time // when confirmation was requested; messages that die later are excluded
 	Last    int64     // the highest message number at that time, or 0 if unknown
+	listed  numbers   // if set, the messages that were in the list at that time
 	Asked   int       // messages attempted so far, across continued requests
 	Ended   int
 	Skipped int // "reused-" rows skipped so far
@@ -63,6 +64,11 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 			return o, errForm
 		}
 	}
+	if v.Has("listed") {
+		if o.listed, err = parseNumbers(v.Get("listed")); err != nil {
+			return o, err
+		}
+	}
 	for _, text := range v["seq"] {
 		seq, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
@@ -99,6 +105,9 @@ func (o order) Form() url.Values {
 	if o.countFrom != (place{}) {
 		v.Set("count-from", o.countFrom.String())
 		v.Set("reused", strconv.Itoa(o.reusedEarlier))
+	}
+	if o.listed != nil {
+		v.Set("listed", o.listed.String())
 	}
 	if len(o.Seqs) == 0 {
 		v.Set(o.filter.All(), "1")
@@ -138,6 +147,9 @@ func (o order) Describe() string {
 			text += fmt.Sprintf(", %s “%s”", part.name, part.value)
 		}
 	}
+	if o.filter.Search.Active() {
+		text += " (" + o.filter.Search.Kind() + " search)"
+	}
 	if t, _ := tabOf(o.box, o.state); o.filter.period.set() {
 		text += ", " + t.Timed() + " " + o.filter.Period()
 	}
@@ -152,10 +164,12 @@ func (o order) applicable(rows []row) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.applies(detail{row: r}) })
 }
 
-// taken removes the rows that the action does not apply to, and those stored after the confirmation
-// page was loaded.
+// taken removes the rows that the action does not apply to, and those that were not stored, or not
+// listed, when the confirmation page was loaded.
 func (o order) taken(rows []row) []row {
-	return slices.DeleteFunc(rows, func(r row) bool { return !o.takes(r) || o.Last > 0 && r.Seq > o.Last })
+	return slices.DeleteFunc(rows, func(r row) bool {
+		return !o.takes(r) || o.Last > 0 && r.Seq > o.Last || o.listed != nil && !o.listed.has(r.Seq)
+	})
 }
 
 // settled returns the filter for an action on all matching messages. For dead messages, it adds the

@@ -12,7 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -176,10 +175,7 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 				l = byKey
 			}
 		}
-		q := search.Query{Payload: strings.TrimSpace(cmp.Or(l.MessageID, l.IdempotencyKey))}
-		if payloads(a) && (len(found) == 0 || l.MessageID == "") && q.Validate("", "") == nil {
-			data["Text"] = q.Payload // offers a payload search
-		}
+		data["Offers"] = offers(cmp.Or(l.MessageID, l.IdempotencyKey), len(found) > 0 && l.MessageID != "", a)
 		switch {
 		case l.Validate() != nil:
 			data["Why"] = l.Validate().Error()

@@ -28,7 +28,19 @@ const (
 // preview is one line about a payload. It has either the payload's beginning or a note. For a
 // binary payload, the note gives its size. A row without a message number, such as that of a
 // processed inbox message, has no preview.
-type preview struct{ Text, Note string }
+type preview struct {
+	Text, Note string
+	Match      *match
+}
+
+// With adds the match of a search, if any. A match in the payload replaces the payload's beginning.
+func (p preview) With(m *match) preview {
+	if m != nil && m.Text != "" {
+		return preview{Match: m}
+	}
+	p.Match = m
+	return p
+}
 
 // head is the part of a message that its preview needs.
 type head struct {

@@ -43,7 +43,7 @@ type tab struct {
 
 // Has reports whether the tab supports a filter.
 func (t tab) Has(filter string) bool {
-	if filter == "payload" || filter == "metadata" {
+	if filter == "payload" || filter == "metadata" || filter == "ignore-case" {
 		return t.look != nil // every list of messages can be searched
 	}
 	return slices.Contains(strings.Fields(t.filters), filter)
@@ -292,6 +292,8 @@ type page struct {
 	Rows    []row
 	Next    string // the cursor of the next page, if any
 	Reached string // how far the scan got, if it stopped before the page was full
+
+	Reordered bool // the best matches of a search were moved to the top
 }
 
 func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
@@ -315,6 +317,7 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 		steps++
 		return s != nil || time.Since(began) < lookTime && (!brief || steps < briefSteps), nil
 	})
+	p.Reordered = wholeWordsFirst(p.Rows)
 	return p, err
 }
 

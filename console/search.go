@@ -29,17 +29,19 @@ type searcher struct {
 	deadline time.Time
 
 	rows, bytes int // scanned so far
+	displayed   int // how many further matches a page can display
 
 	Searched   int // messages whose content was read
 	Unreadable int // messages for which Config.Payload panicked
 }
 
-// newSearcher returns a searcher that stops after the time limit, or nil if f needs none.
-func newSearcher(c *console, b *box, f filter, limit time.Duration) *searcher {
+// newSearcher returns a searcher that stops after the time limit, or nil if f needs none. It sets
+// row.Match in as many matches as are displayed.
+func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed int) *searcher {
 	if !f.Search.Active() {
 		return nil
 	}
-	s := &searcher{query: f.Search, matcher: f.Search.Matcher(), reader: b.contents, deadline: time.Now().Add(limit)}
+	s := &searcher{query: f.Search, matcher: f.Search.Matcher(), reader: b.contents, deadline: time.Now().Add(limit), displayed: displayed}
 	if c.cfg.Payload != nil {
 		s.redact = c.redacted
 	}
@@ -90,7 +92,10 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 		if err != nil {
 			return nil, place{}, err
 		}
-		if s.matches(m) {
+		if payload, found := s.matches(m); found {
+			if s.displayed > 0 {
+				s.displayed, rows[read].Match = s.displayed-1, matchOf(s.matcher.Locate(payload), s.matcher.Entry(m))
+			}
 			matches = append(matches, rows[read])
 		}
 		s.bytes += len(m.Payload) + len(m.Metadata)
@@ -103,20 +108,20 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 	return matches, end, nil
 }
 
-// matches never compares text that Config.Payload redacts.
-func (s *searcher) matches(m search.Message) bool {
+// matches never compares text that Config.Payload redacts. It returns the payload that it compared.
+func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 	if !s.matcher.MatchesMetadata(m) {
-		return false
+		return nil, false
 	}
 	if s.redact != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
 		text, err := s.redact(detail{row{Row: m.Row}, msgrow.Details{Metadata: m.Metadata, Payload: m.Payload}})
 		if err != nil {
 			s.Unreadable++
-			return false
+			return nil, false
 		}
 		m.Payload = []byte(text)
 	}
-	return s.matcher.MatchesPayload(m.Payload)
+	return m.Payload, s.matcher.MatchesPayload(m.Payload)
 }
 
 // Caveat explains an empty result.

@@ -312,7 +312,7 @@ func TestE13_ConfirmedMatchesAreNotSearchedAgain(t *testing.T) {
 	b.die(t, "billing", "526", "no rate")
 	b.die(t, "billing", "527", "no rate")
 	confirm := b.get(t, "confirm?box=inbox&action=replay&all=1&payload=526", http.StatusOK)
-	require.Contains(t, html.UnescapeString(confirm), `{"order":"526"}`)
+	require.Contains(t, html.UnescapeString(confirm), `{"order":"<mark>526</mark>"}`)
 	require.NotContains(t, b.post(t, "change", http.StatusOK, fields(confirm)...), "Searched")
 	require.Equal(t, []string{"527"}, b.dead(t))
 }

@@ -1,0 +1,58 @@
+package console
+
+import (
+	"html/template"
+	"slices"
+)
+
+const (
+	// earlierPages is the URL parameter that holds the cursors of a search's earlier pages with
+	// matches. The cursor of the first page is empty.
+	earlierPages = "earlier"
+	// maxEarlier limits the bytes of that parameter, because proxies reject long URLs.
+	maxEarlier = 2 << 10
+)
+
+// pageLinks holds the query strings that lead to other pages of a list. Each can be empty.
+type pageLinks struct{ Earlier, Next template.URL }
+
+// pageLinksOf returns the links of page p, which the filter f has selected.
+func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
+	if !f.Search.Active() || !f.Continued() {
+		earlier = nil
+	}
+	link := func(after string, earlier []string) template.URL {
+		v := f.values()
+		if after != "" {
+			v.Set("after", after)
+			v[earlierPages] = shortened(earlier)
+		}
+		return template.URL(v.Encode())
+	}
+	if last := len(earlier) - 1; last >= 0 {
+		links.Earlier = link(earlier[last], earlier[:last])
+	}
+	if f.Search.Active() && len(p.Rows) > 0 {
+		var current string
+		if f.Continued() {
+			current = f.after.String()
+		}
+		earlier = append(slices.Clip(earlier), current)
+	}
+	if p.Next != "" {
+		links.Next = link(p.Next, earlier)
+	}
+	return links
+}
+
+// shortened applies maxEarlier. It keeps the latest cursors and the first, from which every match
+// can be reached again.
+func shortened(cursors []string) []string {
+	size := 0
+	for i := len(cursors) - 1; i > 0; i-- {
+		if size += len("&"+earlierPages+"=") + len(cursors[i]); size > maxEarlier {
+			return slices.Concat(cursors[:1], cursors[i+1:])
+		}
+	}
+	return cursors
+}

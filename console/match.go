@@ -1,0 +1,81 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+)
+
+// matchContext is the most characters that a preview shows on each side of a match.
+const matchContext = 40
+
+// match shows why a search has found a message. It does not retain the payload.
+type match struct {
+	Before, Text, After string // the match in the payload, if any, and its surroundings
+	Entry               string // the matching metadata entry, if any
+
+	wholeWord bool
+}
+
+func matchOf(found search.Match, entry string) *match {
+	// Indentation is collapsed, so read more than the preview shows.
+	before := found.Before[max(0, len(found.Before)-previewBytes):]
+	after := found.After[:min(len(found.After), previewBytes)]
+	cutBefore, cutAfter := len(before) < len(found.Before), len(after) < len(found.After)
+	if cutBefore {
+		before = bytes.TrimLeft(before, string(utf8.RuneError)) // a partial character
+	}
+	if cutAfter {
+		after = whole(after)
+	}
+	m := &match{Text: leading(found.Text, previewLength, false), After: leading(after, matchContext, cutAfter), wholeWord: found.WholeWord}
+	m.Entry = leading([]byte(entry), previewLength, false)
+	line := collapsed(bytes.TrimPrefix(before, []byte("\ufeff")))
+	if m.Before = string(line[max(0, len(line)-matchContext):]); cutBefore || len(line) > matchContext {
+		m.Before = "…" + m.Before
+	}
+	return m
+}
+
+// leading returns at most limit characters of text. cut reports that text is already incomplete.
+func leading(text []byte, limit int, cut bool) string {
+	line := collapsed(text)
+	if cut || len(line) > limit {
+		return string(line[:min(len(line), limit)]) + "…"
+	}
+	return string(line)
+}
+
+// collapsed replaces each run of white space with a single space. Unlike [strings.Fields], it keeps
+// the outer spaces, which separate a match from its surroundings.
+func collapsed(text []byte) []rune {
+	line := []rune(strings.Map(func(r rune) rune {
+		if unicode.IsSpace(r) {
+			return ' '
+		}
+		return r
+	}, string(text)))
+	return slices.CompactFunc(line, func(a, b rune) bool { return a == ' ' && b == ' ' })
+}
+
+// wholeWordsFirst sorts the matches of a page, so that a search for 526 lists order 526 before order
+// 4526. It reports whether the order has changed.
+func wholeWordsFirst(rows []row) bool {
+	rank := func(r row) int {
+		if r.Match != nil && r.Match.wholeWord {
+			return 0
+		}
+		return 1
+	}
+	compare := func(a, b row) int { return cmp.Compare(rank(a), rank(b)) }
+	if slices.IsSortedFunc(rows, compare) {
+		return false
+	}
+	slices.SortStableFunc(rows, compare)
+	return true
+}

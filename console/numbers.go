@@ -1,0 +1,54 @@
+package console
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"math"
+	"slices"
+)
+
+// maxNumbers limits a set, so that its form field typically has less than the 1 MiB that many proxies
+// allow, and always fits in maxForm.
+const maxNumbers = 500_000
+
+// numbers is a set of message numbers, in ascending order.
+type numbers []int64
+
+// numbersOf returns the lowest maxNumbers of seqs, which it modifies.
+func numbersOf(seqs []int64) numbers {
+	slices.Sort(seqs)
+	seqs = slices.Compact(seqs)
+	return seqs[:min(len(seqs), maxNumbers)]
+}
+
+func (n numbers) has(seq int64) bool {
+	_, found := slices.BinarySearch(n, seq)
+	return found
+}
+
+// String encodes the set for a form field. It stores the differences, which mostly take a byte each.
+func (n numbers) String() string {
+	var data []byte
+	var previous int64
+	for _, seq := range n {
+		data, previous = binary.AppendUvarint(data, uint64(seq-previous)), seq
+	}
+	return base64.RawURLEncoding.EncodeToString(data)
+}
+
+// parseNumbers rejects an empty set, because an order without a set applies to every match.
+func parseNumbers(text string) (n numbers, _ error) {
+	data, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(data) == 0 {
+		return nil, errForm
+	}
+	for seq := int64(0); len(data) > 0; {
+		difference, size := binary.Uvarint(data)
+		if difference == 0 || difference > uint64(math.MaxInt64-seq) || len(n) == maxNumbers {
+			return nil, errForm
+		}
+		seq += int64(difference)
+		n, data = append(n, seq), data[size:]
+	}
+	return n, nil
+}

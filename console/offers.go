@@ -1,0 +1,54 @@
+package console
+
+import (
+	"html/template"
+	"strings"
+	"unicode"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
+)
+
+// offer holds further searches for text from the header's box.
+type offer struct {
+	Text                 string
+	Payload, Correlation template.URL // query strings of lists; empty if the search is not offered
+	Bare                 bool         // Text lacks the punctuation around the typed text
+}
+
+// offers returns the searches that the Find page offers for typed text. If the text is the ID of a
+// known message, it offers only the correlation ID, because that is often the first message's ID.
+func offers(typed string, knownID bool, a Access) (all []offer) {
+	typed = strings.TrimFunc(typed, search.IsSpace)
+	if typed == "" || (search.Query{Payload: typed}).Validate("", "") != nil {
+		return nil
+	}
+	first := offerOf(typed, a)
+	if knownID {
+		first.Payload = ""
+	}
+	if first.Payload != "" || first.Correlation != "" {
+		all = append(all, first)
+	}
+	bare := strings.TrimFunc(typed, func(r rune) bool { return search.IsSpace(r) || unicode.IsPunct(r) || unicode.IsSymbol(r) })
+	if !knownID && bare != typed && bare != "" {
+		second := offerOf(bare, a)
+		second.Bare = true
+		all = append(all, second)
+	}
+	return all
+}
+
+func offerOf(text string, a Access) offer {
+	link := func(q search.Query) template.URL {
+		if f := (filter{Search: q}); f.allows(a) && q.Validate("", "") == nil {
+			return f.Everywhere()
+		}
+		return ""
+	}
+	return offer{
+		Text:        text,
+		Payload:     link(search.Query{Payload: text, IgnoreCase: true}),
+		Correlation: link(search.Query{Metadata: delivery.CorrelationKey + "=" + text, IgnoreCase: true}),
+	}
+}
