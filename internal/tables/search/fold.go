@@ -7,7 +7,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxCached limits folder.combined.
+// maxCached limits folder.characters.
 const maxCached = 8192
 
 // A folder converts text to its folded form, in which texts are equal if they differ only in letter case
@@ -19,8 +19,8 @@ type folder struct {
 	buffer []byte
 
 	// Package norm takes several times as long as reading a message, so its results are cached.
-	runes    [256]*[256]foldedRune // by the two bytes of a rune below U+10000
-	combined map[string]string     // other characters
+	runes      [256]*[256]foldedRune // by the two bytes of a rune below U+10000
+	characters map[string]string     // by the character
 }
 
 type foldedRune struct {
@@ -31,14 +31,29 @@ type foldedRune struct {
 // fold returns the folded form of text, which is valid until the next call.
 func (f *folder) fold(text []byte) []byte {
 	out := f.buffer[:0]
-	for len(text) > 0 {
-		n := plainLength(text)
-		out = append(out, text[:n]...)
-		lower(out[len(out)-n:])
-		if text = text[n:]; len(text) > 0 {
-			folded, size := f.character(text)
-			out, text = append(out, folded...), text[size:]
+	var last, lastOut int // the start of the previous character, in text and in out
+	for i := 0; i < len(text); {
+		if c := text[i]; c < utf8.RuneSelf {
+			if 'A' <= c && c <= 'Z' {
+				c += 'a' - 'A'
+			}
+			last, lastOut = i, len(out)
+			out, i = append(out, c), i+1
+			continue
 		}
+		if r, size := utf8.DecodeRune(text[i:]); r < utf8.RuneError {
+			if entry := f.lookup(r); entry.starts {
+				last, lastOut = i, len(out)
+				out, i = append(out, entry.text...), i+size
+				continue
+			}
+		}
+		// The rune may belong to the previous character, so convert that again.
+		for out = out[:lastOut]; last <= i; {
+			folded, size := f.character(text[last:])
+			out, last = append(out, folded...), last+size
+		}
+		i, lastOut = last, len(out)
 	}
 	f.buffer = out
 	return out
@@ -62,21 +77,17 @@ func (f *folder) source(text []byte, start, end int) (from, to int) {
 
 // character returns the folded form and the size of the first character of text.
 func (f *folder) character(text []byte) (folded string, size int) {
-	r, size := utf8.DecodeRune(text)
-	if r == utf8.RuneError {
-		return string(text[:size]), size
-	}
-	if next, _ := utf8.DecodeRune(text[size:]); max(r, next) <= 0xffff && f.lookup(next).starts {
-		return f.lookup(r).text, size
+	if r, n := utf8.DecodeRune(text); r == utf8.RuneError {
+		return string(text[:n]), n
 	}
 	size = norm.NFKC.NextBoundary(text, true)
-	folded, found := f.combined[string(text[:size])]
+	folded, found := f.characters[string(text[:size])]
 	if !found {
-		if f.combined == nil || len(f.combined) == maxCached {
-			f.combined = map[string]string{}
+		if f.characters == nil || len(f.characters) == maxCached {
+			f.characters = map[string]string{}
 		}
 		folded = foldString(string(text[:size]))
-		f.combined[string(text[:size])] = folded
+		f.characters[string(text[:size])] = folded
 	}
 	return folded, size
 }
@@ -105,12 +116,4 @@ func plainLength(text []byte) int {
 		}
 	}
 	return len(text)
-}
-
-func lower(ascii []byte) {
-	for i, c := range ascii {
-		if 'A' <= c && c <= 'Z' {
-			ascii[i] = c + 'a' - 'A'
-		}
-	}
 }

@@ -63,7 +63,7 @@ func TestLocatePrefersAWholeWord(t *testing.T) {
 }
 
 func TestE13_IgnoreCaseOnlyAddsMatches(t *testing.T) {
-	parts := []string{"a", "S", " ", "ß", "İ", "ﬁ", "é", "\u0301", "\u0323", "\u0345", "ᄒ", "ᅡ", "ｶ", "ﾞ", "\ufffd", "\xff", "\xe2\x82", "\xf0"}
+	parts := []string{"a", "S", " ", "ß", "İ", "ﬁ", "é", "\u0301", "\u0323", "\u0345", "ᄒ", "ᅡ", "ｶ", "ﾞ", "😀", "\u200d", "\ufffd", "\xff", "\xe2\x82", "\xf0"}
 	random := rand.New(rand.NewPCG(1, 2))
 	text := func(parts []string, most int) string {
 		var b strings.Builder
