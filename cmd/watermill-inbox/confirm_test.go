@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 )
 
 // At a terminal, a destructive command asks for confirmation and accepts only the full word "yes".
@@ -55,4 +56,45 @@ func TestConfirmEndsWithItsContext(t *testing.T) {
 	cancel()
 	require.Equal(t, exitUsage, <-done)
 	require.Len(t, seqs(e.json(t, "outbox", "list")), 1)
+}
+
+// answerAfter is a terminal that answers yes after running a function.
+type answerAfter func()
+
+func (a answerAfter) Read(p []byte) (int, error) {
+	a()
+	return copy(p, "yes\n"), io.EOF
+}
+
+func TestCommandsSpareAMessageThatEntersTheListDuringThePrompt(t *testing.T) {
+	const (
+		later     = "due_at = (unixepoch() + 3600) * 1000000"
+		dead      = "state = 'dead', rejections = 1, last_error = 'failed', finished_at = unixepoch() * 1000000"
+		retrying  = "rejections = 1, last_error = 'failed', " + later
+		published = "state = 'forwarded', attempt = 1, finished_at = unixepoch() * 1000000"
+	)
+	for line, enter := range map[string]string{
+		"inbox replay --all": dead, "inbox discard --all": dead, "inbox discard 1 2": dead, "inbox retry --all": retrying, "inbox give-up --all": retrying,
+		"outbox requeue --all": dead, "outbox discard --all": dead, "outbox retry --all --failed": retrying, "outbox republish --since 1h": published,
+		"inbox cancel --id m-1 --id m-2": "message_id = 'm-' || seq", "outbox cancel --id m-1 --id m-2": "message_id = 'm-' || seq",
+		"outbox reschedule --in 5h --id m-1 --id m-2": "message_id = 'm-' || seq",
+	} {
+		t.Run(line, func(t *testing.T) {
+			e, args := migrated(t), strings.Fields(line)
+			table := map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"}[args[0]]
+			e.schedule(t, "billing", "late", "counted")
+			e.exec(t, "DELETE FROM inbox_messages; UPDATE "+table+" SET "+enter+" WHERE seq = 2")
+			var stderr bytes.Buffer
+			app := &cli.App{Interactive: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+			app.Stdin = answerAfter(func() { // the lower number enters last
+				e.exec(t, "UPDATE "+table+" SET "+enter+" WHERE seq = 1; CREATE TABLE earlier AS SELECT * FROM "+table)
+			})
+			run(t.Context(), app, args)
+			e.use(t, func(db *database.DB) {
+				var changed string
+				require.NoError(t, db.QueryRow("SELECT group_concat(seq) FROM (SELECT * FROM earlier EXCEPT SELECT * FROM "+table+")").Scan(&changed), stderr.String())
+				require.Equal(t, "2", changed)
+			})
+		})
+	}
 }
