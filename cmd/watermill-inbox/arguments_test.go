@@ -104,3 +104,21 @@ func TestShorthandFlagsTakeNoValue(t *testing.T) {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { require.True(t, flag.Shorthand == "" || flag.NoOptDefVal != "", flag.Name) })
 	}
 }
+
+// xargs passes a list with CR line endings as one argument.
+func TestListWithCRLineEndingsIsNamed(t *testing.T) {
+	e := storedAs(t, "acme")
+	for _, list := range []string{"1\r2\r3", "1\r2\r3\r", strings.Repeat("1234\r", 60), strings.Repeat("1234\r", 600)} {
+		for _, line := range []string{
+			"inbox discard -y @", "inbox replay -y 1 @", "outbox requeue -y @", "outbox republish -y @", "inbox cancel -y @",
+			"outbox reschedule -y --in 1h @", "inbox show @", "outbox show --raw @", "inbox edit -y --without k @", "inbox list --after @",
+			"find @", "find --key @", "find --key acme --tenant @", "outbox cancel -y --id @", "erase -y --id @", "erase -y --tenant @",
+			"outbox list --tenant @", "outbox discard -y --tenant @", "inbox discard -y --consumer @", "stats --consumer @",
+			"inbox pause -y @", "outbox pause -y @", "inbox forget -y @",
+		} {
+			r := e.run(t, withValue(line, list)...)
+			require.Equal(t, exitUsage, r.code, "%s: %s", line, r.stderr)
+			require.Regexp(t, "a carriage return.* LF line endings", r.stderr, "%s, %d bytes", line, len(list))
+		}
+	}
+}

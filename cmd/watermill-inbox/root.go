@@ -87,6 +87,9 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
 		var invalid *pflag.InvalidValueError
 		if errors.As(err, &invalid) {
+			if err := cli.RejectJoinedLines("--"+invalid.GetFlag().Name, invalid.GetValue()); err != nil {
+				return err
+			}
 			return config.InvalidValue(fmt.Sprintf("--%s %q", invalid.GetFlag().Name, output.Clean(invalid.GetValue(), 64)), invalid.GetFlag(), err)
 		}
 		return err

@@ -12,8 +12,8 @@ func RemoveStray(value string) string {
 	return strings.TrimRight(strings.TrimSuffix(strings.ReplaceAll(value, byteOrderMark, ""), "\r\n"), "\r")
 }
 
-// StrayError returns the usage error for a value that satisfies [HasStray] and matches nothing.
-func StrayError(source, value string) error {
+// DescribeStray names the characters for which value satisfies [HasStray].
+func DescribeStray(value string) string {
 	var names []string
 	if strings.Contains(value, byteOrderMark) {
 		names = append(names, "a byte order mark")
@@ -21,6 +21,21 @@ func StrayError(source, value string) error {
 	if strings.Contains(value, "\r") {
 		names = append(names, "a carriage return")
 	}
+	return strings.Join(names, " and ")
+}
+
+// StrayError returns the usage error for a value that satisfies [HasStray] and matches nothing.
+func StrayError(source, value string) error {
 	return Usagef("%s %.255q has %s, and matches nothing as typed; save the script or list as plain UTF-8 with LF line endings; nothing was changed",
-		source, value, strings.Join(names, " and "))
+		source, value, DescribeStray(value))
+}
+
+// RejectJoinedLines returns a usage error if value has a carriage return before its end. A list with
+// CR line endings becomes such a value, because xargs and shells do not split it. The error omits
+// the value, which may be a connection string.
+func RejectJoinedLines(source, value string) error {
+	if !strings.Contains(RemoveStray(value), "\r") {
+		return nil
+	}
+	return Usagef("%s has several lines that a carriage return separates; save the list with LF line endings, and pass each line as a separate argument; nothing was changed", source)
 }

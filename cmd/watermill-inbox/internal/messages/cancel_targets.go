@@ -66,10 +66,10 @@ func (s *selection) parse(cmd *cobra.Command, b messageBox, args []string) (err 
 			return cli.Usagef("--id %s", problem)
 		}
 	}
-	if s.seqs, err = parseSeqs(args); err != nil {
+	if s.seqs, err = parseSeqs(args); err != nil && !slices.ContainsFunc(args, cli.HasStray) {
 		return cli.Usagef("arguments must be message numbers; to select by ID, put --id before each ID")
 	}
-	return nil
+	return err
 }
 
 // textProblem describes why value cannot be an ID, tenant, consumer or topic, or returns "".

@@ -170,6 +170,9 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 		return cli.Usagef("%s requires exactly one %s%s", cmd.CommandPath(), b.noun, hint)
 	}
 	if problem := b.problem(args[0]); problem != "" {
+		if err := cli.RejectJoinedLines("the "+b.noun+" argument", args[0]); err != nil {
+			return err
+		}
 		return cli.Usagef("the %s argument %s", b.noun, problem)
 	}
 	return nil

@@ -42,6 +42,9 @@ func (s Selector) Check(ctx context.Context, app *cli.App) error {
 	if !cli.HasStray(s.value) || s.kind == "without" { // edit checks that flag against its message
 		return nil
 	}
+	if len(s.value) > s.maxLength() { // such as a whole list with CR line endings
+		return cli.StrayError(s.source, s.value)
+	}
 	return database.With(ctx, app, func(ctx context.Context, db *database.DB) error {
 		paused, pausesErr := s.inPauses(ctx, db)
 		outgoing, outboxErr := s.inOutbox(ctx, db)
@@ -54,6 +57,14 @@ func (s Selector) Check(ctx context.Context, app *cli.App) error {
 		}
 		return cli.StrayError(s.source, s.value)
 	})
+}
+
+// maxLength returns the most bytes that the stores accept in a lookup or filter for the selector.
+func (s Selector) maxLength() int {
+	if s.kind == "id" || s.kind == "key" || s.kind == "tenant" {
+		return inbox.MaxID
+	}
+	return inboxstore.MaxErrorLength
 }
 
 // inPauses applies only to resume, because a pause can have a name that no message has.
