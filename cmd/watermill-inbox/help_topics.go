@@ -6,6 +6,7 @@ import "github.com/spf13/cobra"
 func helpTopics() []*cobra.Command {
 	return []*cobra.Command{
 		{Use: "settings", Short: "Flags, environment variables and connection strings", Long: settingsHelp},
+		{Use: "filters", Short: "Empty and repeated filters", Long: filtersHelp},
 		{Use: "changes", Short: "Confirmation, partial results and audit lines", Long: changesHelp},
 		{Use: "output", Short: "Exit codes and JSON output", Long: outputHelp},
 	}
@@ -41,6 +42,25 @@ as it does in the service. All commands work through PgBouncer in transaction mo
 
 On SQLite, --dsn also accepts "file:app.db?...", and --schema is not supported. Only "migrate up"
 creates a missing file.`
+
+const filtersHelp = `A message must match every filter flag, such as --topic or --older-than. A command that changes
+messages prints its filters on standard error. It omits the text of --payload-contains and --metadata.
+
+An unset variable in a script results in an empty filter.
+
+  - discard rejects an empty filter with exit code 2, also beside other filters, numbers or --all. A
+    value of only white space or byte order marks counts as empty.
+  - erase, cancel, reschedule and republish also reject an empty filter. Every command rejects an
+    empty duration or search text.
+  - list, failures, find, replay, requeue, retry and give-up ignore an empty filter, and warn. A
+    change still needs numbers, --all or another filter. "inbox list" rejects an empty --state.
+
+If a filter is repeated with different values, the last value applies, and the command warns. There
+are these exceptions:
+
+  - erase and the search flags reject a repetition, as do --consumer and --topic of cancel and
+    reschedule.
+  - Every value applies for --consumer of stats, and for --id of cancel and reschedule.`
 
 const changesHelp = `Commands with a --yes flag describe the change and ask for confirmation.
 

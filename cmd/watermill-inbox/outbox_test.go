@@ -87,7 +87,6 @@ func TestOutboxRequeueAndDiscard(t *testing.T) {
 		require.Equal(t, exitUsage, e.run(t, "outbox", verb, "--yes").code, "neither numbers nor filter")
 		require.Equal(t, exitUsage, e.run(t, "outbox", verb, "--yes", "1", "--all").code, "both")
 		require.Equal(t, exitUsage, e.run(t, "outbox", verb, "--yes", "--topic", "").code, "an empty filter would select everything")
-		require.Equal(t, exitOK, e.run(t, "outbox", verb, "--yes", "--topic", "none", "--tenant", "").code, "one beside another says nothing")
 	}
 	require.Len(t, seqs(e.json(t, "outbox", "list", "--topic", "orders", "--state", "dead")), 3)
 

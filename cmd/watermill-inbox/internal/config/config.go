@@ -109,7 +109,11 @@ func unexpandedVariableError(source, name, value string) error {
 // InvalidValue returns a usage error for a value that flag cannot parse, with the expected format.
 func InvalidValue(source string, flag *pflag.Flag, err error) error {
 	form := "an integer"
-	_, isAge := flag.Value.(*Age)
+	value := flag.Value
+	if filter, isFilter := value.(*cli.Filter); isFilter {
+		value = filter.Value
+	}
+	_, isAge := value.(*Age)
 	switch kind := flag.Value.Type(); {
 	case isAge:
 		form = "a non-negative duration, such as 90m, 36h or 30d"

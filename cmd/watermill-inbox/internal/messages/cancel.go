@@ -91,6 +91,7 @@ func runAmendment(cmd *cobra.Command, args []string, app *cli.App, b messageBox,
 		if err != nil {
 			return err
 		}
+		noteFilters(app, cmd)
 		a := amendment{box: b, store: b.store(db), verb: "cancel", participle: "canceled"}
 		if due != nil {
 			a.verb, a.participle = "reschedule", "rescheduled"

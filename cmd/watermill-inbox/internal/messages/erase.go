@@ -105,6 +105,7 @@ are possible copies and messages with an unknown tenant, which the command skips
 			return cli.Usagef("no messages selected; specify --id or --tenant; see watermill-inbox erase --help")
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			noteFilters(app, cmd)
 			return runErasure(ctx, app, db, e, strings.Join(selectors, " "))
 		})
 	}

@@ -72,7 +72,9 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 	}
 	cmd.Flags().StringVar(&consumer, "consumer", "", "filter by consumer; omits the outbox")
 	cmd.Flags().StringVar(&topic, "topic", "", "filter by topic")
+	cli.MarkFilters(cmd.Flags(), "consumer", "topic")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, consumer)
 			found, err := db.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})

@@ -83,6 +83,7 @@ duplicate, so its replay may repeat the message's effect.`,
 	cmd.Flags().StringVar(&l.Consumer, "consumer", "", "show only the state for this consumer")
 	cmd.Flags().StringVar(&l.IdempotencyKey, "key", "", "search by this idempotency key instead of an ID")
 	cmd.Flags().StringVar(&l.Tenant, "tenant", "", "tenant that the idempotency key belongs to")
+	cli.MarkFilters(cmd.Flags(), "consumer", "key", "tenant")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
@@ -99,6 +100,7 @@ duplicate, so its replay may repeat the message's effect.`,
 		if err := l.Validate(); err != nil {
 			return cli.Usagef("%w\n%s", err, invalidIDHint)
 		}
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.Find(ctx, l)
 			if err == nil && l.Consumer == "" {

@@ -65,6 +65,7 @@ messages without a number, because the inbox does not store their payload or met
 	var after int64
 	var limit int
 	cmd.Flags().StringVar(&state, "state", "dead", "state to list: "+inboxStates)
+	cli.MarkFilters(cmd.Flags(), "state")
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list := listDead
@@ -95,6 +96,7 @@ messages without a number, because the inbox does not store their payload or met
 		if err := validateLimit(limit); err != nil {
 			return err
 		}
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)

@@ -36,7 +36,7 @@ func inboxReplay(db *database.DB) operation {
 }
 
 func inboxDiscardCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
+	return asDeletion(inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
 		"Permanently delete dead messages. A deleted message cannot be replayed. For a pending or scheduled\nmessage, use \"inbox cancel\".",
 		func(db *database.DB) operation {
 			return operation{
@@ -44,7 +44,7 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 				apply: db.Inbox.DiscardDead, page: deadPager(db),
 				refusedHint: lockedHint, cancelHint: cancelHint("inbox"),
 			}
-		})
+		}))
 }
 
 const lockedHint = "A delivery in progress may have locked the message. Run the command again."
@@ -160,6 +160,7 @@ func inboxOperationCommand(app *cli.App, use, short, long string, newOperation f
 		if err := validateSelection(cmd, inboxFilterFlags, seqs, all); err != nil {
 			return err
 		}
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)

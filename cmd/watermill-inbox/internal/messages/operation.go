@@ -89,6 +89,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if err != nil {
 		return fmt.Errorf("nothing was %s: %w", o.participle, cmp.Or(ctx.Err(), err)) // an interrupt also causes driver errors
 	}
+	noteFilters(app, cmd)
 	total := changedJSON{Asked: selected.asked}
 	if len(seqs) == 0 {
 		selected.reused, total.Skipped = o.skipReused(app, selected.reused)
@@ -278,6 +279,14 @@ func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
 // withFailedFlag adds --failed to a command that also applies to healthy messages, and returns cmd.
 func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(failed, "failed", false, "limit the selection to messages that have failed since they were stored, replayed or requeued")
+	cli.MarkFilters(cmd.Flags(), "failed")
+	return cmd
+}
+
+// asDeletion makes cmd reject empty filters, which other commands ignore, and returns cmd.
+func asDeletion(cmd *cobra.Command) *cobra.Command {
+	cmd.Long += "\n\nAn empty filter is rejected, because an unset variable in a script would widen the deletion."
+	cmd.Args = func(cmd *cobra.Command, _ []string) error { return rejectEmptyFilters(cmd) }
 	return cmd
 }
 

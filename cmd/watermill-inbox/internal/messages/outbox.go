@@ -49,6 +49,7 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	flags.StringVar(&f.Error, "error", "", "filter by a substring of the last error")
 	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
 	older := config.AgeFlag(flags, "older-than", 0, "select messages that died, were published or became due at least this long ago, such as 36h or 7d")
+	cli.MarkFilters(flags, "topic", "tenant", "ordering-key", "error", "group", "older-than")
 	return func() outboxstore.Filter {
 		f.Age = time.Duration(*older)
 		return f

@@ -74,6 +74,7 @@ is full, which is slow if few messages match.` + searchHelp,
 	var after int64
 	var limit int
 	cmd.Flags().StringVar(&state, "state", "", "filter by state: "+outboxStates)
+	cli.MarkFilters(cmd.Flags(), "state")
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		name := cmp.Or(strings.ToLower(state), stateAny)
@@ -88,6 +89,7 @@ is full, which is slow if few messages match.` + searchHelp,
 		if err := validateLimit(limit); err != nil {
 			return err
 		}
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f, s := filter(), newSearcher(app, db, optional.Outbox, *query)
 			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, func(after int64, limit int) ([]outboxRow, error) {

@@ -42,14 +42,14 @@ them early cannot be undone.`,
 }
 
 func outboxDiscardCommand(app *cli.App) *cobra.Command {
-	return outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
+	return asDeletion(outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
 		"Permanently delete dead messages. A deleted message cannot be requeued. For a pending or scheduled\nmessage, use \"outbox cancel\".",
 		func(db *database.DB) operation {
 			return operation{
 				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Discard,
 				cancelHint: cancelHint("outbox"),
 			}
-		})
+		}))
 }
 
 func outboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
@@ -65,6 +65,7 @@ func outboxOperationCommand(app *cli.App, use, short, long string, newOperation 
 		if err := validateSelection(cmd, outboxFilterFlags, seqs, all); err != nil {
 			return err
 		}
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
 			o.pagesByNumber, o.search = true, newSearcher(app, db, optional.Outbox, *query)

@@ -47,6 +47,7 @@ narrow. A second run also selects the messages that the first run has sent.`,
 	}
 	since := cmd.Flags().String("since", "", "select messages published since this time: an age such as 90m, or a time such as 2026-03-02T10:00:00Z")
 	topic := cmd.Flags().String("topic", "", "limit --since to this topic")
+	cli.MarkFilters(cmd.Flags(), "since", "topic")
 	query := addSearchFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
@@ -65,6 +66,7 @@ narrow. A second run also selects the messages that the first run has sent.`,
 				return err
 			}
 		}
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			return runOperation(ctx, app, cmd, operation{
 				action: "send %s again. This cannot be undone", participle: "queued for publishing", wanted: statePublished,

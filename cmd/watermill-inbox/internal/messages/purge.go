@@ -65,6 +65,7 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 			cmd.Long += "\n\n" + kind.warning + "."
 		}
 		kinds[i].age = config.AgeFlag(cmd.Flags(), kind.flag, 0, "delete "+kind.noun+" older than this, such as 7d")
+		cli.MarkFilters(cmd.Flags(), kind.flag)
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var descriptions []string
@@ -80,6 +81,7 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 		if len(descriptions) == 0 {
 			return cli.Usagef("specify at least one age, such as --%s 7d", kinds[0].flag)
 		}
+		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err

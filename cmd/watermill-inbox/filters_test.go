@@ -1,0 +1,185 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+)
+
+// withDeadMessages stores one dead message in each table for each of the names "a" and "b".
+func withDeadMessages(t *testing.T) environment {
+	e := migrated(t)
+	for _, name := range []string{"a", "b"} {
+		e.deadInbox(t, name, 1)
+		e.deadOutbox(t, name, 1)
+	}
+	return e
+}
+
+// textFilters lists the filters of the lists and the bulk commands that take text.
+var textFilters = map[string][]string{
+	"inbox":  {"consumer", "topic", "error", "group"},
+	"outbox": {"topic", "tenant", "ordering-key", "error", "group"},
+}
+
+func TestDiscardRejectsAnEmptyFilter(t *testing.T) {
+	e := withDeadMessages(t)
+	for _, table := range []string{"inbox_stored", "outbox_messages"} { // so that the values below match as typed
+		e.exec(t, `UPDATE `+table+` SET last_error = last_error || char(13, 10, 65279)`)
+	}
+	for box, flags := range textFilters {
+		for _, flag := range flags {
+			for _, beside := range []string{"--json", "--older-than 0", "--all", "1", "--" + flag + " a"} {
+				for _, value := range []string{"", " ", "\r", "\r\n", "\ufeff"} {
+					args := append(strings.Fields(box+" discard --yes "+beside), "--"+flag, value)
+					r := e.run(t, args...)
+					require.Equal(t, exitUsage, r.code, "%q", args)
+					require.Regexp(t, "^watermill-inbox: usage: --"+flag+" is empty.*; set a value, or omit the flag", r.stderr, "%q", args)
+					require.Empty(t, r.stdout)
+				}
+			}
+		}
+		require.Equal(t, "1 2", e.listed(t, box+" list"))
+	}
+}
+
+func TestOtherDeletionsRejectAnEmptyFilter(t *testing.T) {
+	e := withDeadMessages(t)
+	for line, named := range map[string]string{
+		"erase --id a-0 --tenant @": "--tenant", "erase --tenant acme --id @": "--id",
+		"erase --id a-0 --consumer @": "--consumer", "erase --id a-0 --topic @": "--topic",
+		"inbox cancel --id a-0 --consumer @": "--consumer", "outbox cancel --id a-0 --topic @": "--topic", "outbox cancel --id a-0 --id @": "--id",
+		"inbox purge --stored 1ms --dead @": "--dead", "outbox purge --dead 1ms --forwarded @": "--forwarded", "inbox forget @": "argument",
+		"inbox discard --all --older-than @": "--older-than", "outbox discard --all --older-than @": "--older-than",
+	} {
+		for _, value := range []string{"", "\r", "\ufeff"} {
+			r := e.run(t, withValue(line+" --yes", value)...)
+			require.Equal(t, exitUsage, r.code, "%s %q", line, value)
+			require.Contains(t, r.stderr, named, line)
+			require.NotContains(t, r.stderr, "audit:", line)
+		}
+	}
+}
+
+func TestOtherCommandsWarnAboutAnEmptyFilter(t *testing.T) {
+	for line, flags := range map[string][]string{
+		"inbox list": textFilters["inbox"], "inbox replay -y --all": textFilters["inbox"], "inbox replay -y 1": {"topic"},
+		"inbox retry -y --all": textFilters["inbox"], "inbox give-up -y --all": textFilters["inbox"],
+		"outbox list": append([]string{"state"}, textFilters["outbox"]...), "outbox requeue -y --topic a": {"tenant", "error"},
+		"outbox retry -y --all": textFilters["outbox"], "failures": {"consumer", "topic"}, "find a-0": {"consumer", "key", "tenant"},
+	} {
+		args := strings.Fields(line + " --json")
+		for _, flag := range flags {
+			args = append(args, "--"+flag, "")
+		}
+		e := withDeadMessages(t)
+		other := e.copied(t)
+		r, want := e.run(t, args...), other.run(t, strings.Fields(line+" --json")...)
+		require.Equal(t, exitOK, r.code, r.stderr)
+		require.Equal(t, decode(t, want.stdout), decode(t, r.stdout), line)
+		require.NotContains(t, want.stderr, "WARNING", line)
+		for _, flag := range flags {
+			require.Contains(t, r.stderr, "WARNING: --"+flag+" is empty, so the flag is ignored.\n", line)
+		}
+	}
+}
+
+// copied returns a copy of the database.
+func (e environment) copied(t *testing.T) environment {
+	file := e["WATERMILL_INBOX_DSN"] + ".copy"
+	e.exec(t, "VACUUM INTO '"+file+"'")
+	return environment{"WATERMILL_INBOX_DSN": file}
+}
+
+func TestRejectedFilterIsNotReportedAsIgnored(t *testing.T) {
+	e := migrated(t)
+	for _, line := range []string{"inbox list --state=", "inbox replay -y --topic=", "outbox republish -y --since 1h --topic=", "find --key="} {
+		r := e.run(t, strings.Fields(line)...)
+		require.Equal(t, exitUsage, r.code, line)
+		require.NotContains(t, r.stderr, "WARNING", line)
+	}
+}
+
+func TestLastValueOfARepeatedFilterApplies(t *testing.T) {
+	e := withDeadMessages(t)
+	const repeated = " is repeated, so only its last value applies: "
+	for _, c := range []struct{ line, warning, stdout string }{
+		{"inbox list --consumer a --consumer b", "--consumer" + repeated + `"b".`, "b-0"},
+		{"inbox list --consumer a --consumer b --consumer a", "--consumer" + repeated + `"a".`, "a-0"},
+		{"inbox list --state running --state dead", "--state" + repeated + `"dead".`, "a-0"},
+		{"outbox list --older-than 1d --older-than 0", "--older-than" + repeated + "0s.", "a-0"},
+		{"outbox list --topic a --topic=", "--topic is repeated and its last value is empty, so the flag is ignored.", "b-0"},
+		{"outbox list --topic a --topic a --older-than 1d --older-than 24h", "", "NUMBER"},
+		{"inbox list --state any --after 5 --after 1", "", "b-0"},
+		{"stats --consumer a --consumer b", "", "outbox"},
+		{"failures --topic a --topic b", "--topic" + repeated + `"b".`, "b-0"},
+		{"find a-0 --consumer b --consumer a", "--consumer" + repeated + `"a".`, "dead"},
+		{"inbox retry -y --all --failed --failed=false", "--failed" + repeated + "false.", "0 of 0"},
+		{"outbox republish -y --since 1h --since 2h", "--since" + repeated + `"2h".`, "0 of 0"},
+		{"inbox purge -y --dead 1ms --dead 7d", "--dead" + repeated + "7d.", "0 rows"},
+		{"inbox discard -y --error failed --error b", "--error" + repeated + `"b".`, "1 of 1"},
+		{"outbox discard -y --topic= --topic b", "--topic" + repeated + `"b".`, "1 of 1"},
+	} {
+		r := e.run(t, strings.Fields(c.line)...)
+		require.Equal(t, exitOK, r.code, r.stderr)
+		require.Contains(t, r.stdout, c.stdout, c.line)
+		require.Equal(t, c.warning != "", strings.Contains(r.stderr, "WARNING: "+c.warning), "%s: %s", c.line, r.stderr)
+	}
+}
+
+// A new filter flag fails this test until it is marked with cli.MarkFilters.
+func TestEveryFilterDetectsARepetition(t *testing.T) {
+	others := strings.Fields("after all at by dry-run force ignore-case in limit output payload raw reason yes")
+	for _, cmd := range descendants(newRootCommand(&cli.App{}, new(bool))) {
+		if cmd.GroupID != groupMessages && (!cmd.HasParent() || cmd.Parent().GroupID != groupMessages) || cmd.Name() == "console" {
+			continue
+		}
+		cmd.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {
+			switch kind := fmt.Sprintf("%T", flag.Value); kind {
+			case "*cli.Filter", "*messages.onceValue", "*messages.searchText", "*pflag.stringArrayValue":
+			default:
+				require.Contains(t, others, flag.Name, cmd.CommandPath())
+			}
+		})
+	}
+}
+
+func TestInvalidFilterNamesItsFormat(t *testing.T) {
+	e := migrated(t)
+	require.Contains(t, e.run(t, "inbox", "list", "--older-than", "soon").stderr, "such as 90m, 36h or 30d")
+	require.Contains(t, e.run(t, "inbox", "retry", "--failed=perhaps").stderr, "true or false")
+}
+
+func TestBulkCommandsPrintTheirFilters(t *testing.T) {
+	e := withDeadMessages(t)
+	for _, c := range []struct{ line, filters string }{
+		{"inbox discard --consumer a --topic orders", `--consumer "a", --topic "orders"`},
+		{"inbox discard -y --older-than 7d --group g\x1b", `--group "g\x1b", --older-than 7d`},
+		{"inbox replay --all --topic=", "none"},
+		{"inbox replay 1", ""},
+		{"inbox retry -y 1 --failed", "--failed"},
+		{"inbox give-up -y --all --failed=false", "none"},
+		{"outbox requeue --topic a --topic b --tenant=", `--topic "b"`},
+		{"outbox discard --payload-contains secret", "--payload-contains (exact search, text hidden)"},
+		{"outbox retry -y --metadata k=secret --ordering-key k", `--metadata (exact search, text hidden), --ordering-key "k"`},
+		{"outbox republish -y --since 1h --topic a", `--since "1h", --topic "a"`},
+		{"outbox cancel --id none --topic a", `--topic "a"`},
+		{"erase --dry-run --tenant acme", `--tenant "acme"`},
+		{"outbox discard -y --json --topic a", `--topic "a"`},
+	} {
+		r := e.run(t, strings.Fields(c.line)...)
+		if c.filters == "" {
+			require.NotContains(t, r.stderr, "Filters", c.line)
+		} else {
+			require.Contains(t, r.stderr, "Filters: "+c.filters+".\n", c.line)
+		}
+		require.NotContains(t, r.stdout, "Filters", c.line)
+		require.NotContains(t, r.stderr, "secret", c.line)
+	}
+	require.Contains(t, e.run(t, "outbox", "discard", "-y", "--topic", "a", "--topic", "b", "--older-than", "0").stderr, `target="--older-than=0s --topic=b"`)
+}

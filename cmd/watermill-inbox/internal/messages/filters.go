@@ -1,0 +1,94 @@
+package messages
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+)
+
+// setFilters returns the flags on the command line whose value is a [cli.Filter].
+func setFilters(cmd *cobra.Command) (flags []*pflag.Flag) {
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if _, isFilter := flag.Value.(*cli.Filter); isFilter {
+			flags = append(flags, flag)
+		}
+	})
+	return flags
+}
+
+// rejectEmptyFilters protects a deletion from an unset variable in a script, which would widen the
+// selection. Spaces count as empty, because MySQL compares them equal to the empty string.
+func rejectEmptyFilters(cmd *cobra.Command) error {
+	for _, flag := range setFilters(cmd) {
+		problem := "is empty"
+		switch value := flag.Value.String(); {
+		case strings.TrimSpace(cli.RemoveStray(value)) != "":
+			continue
+		case cli.HasStray(value):
+			problem += " except for " + cli.DescribeStray(value)
+		case value != "":
+			problem += " except for white space"
+		}
+		return cli.Usagef("--%s %s; set a value, or omit the flag; nothing was deleted", flag.Name, problem)
+	}
+	return nil
+}
+
+// warnAboutFilters reports the values that do not apply. Call it after validating the command line,
+// because some commands reject an empty filter.
+func warnAboutFilters(app *cli.App, cmd *cobra.Command) {
+	for _, flag := range setFilters(cmd) {
+		switch empty, overridden := flag.Value.String() == "", flag.Value.(*cli.Filter).Overridden; {
+		case empty && overridden:
+			app.Notef("WARNING: --%s is repeated and its last value is empty, so the flag is ignored.", flag.Name)
+		case empty:
+			app.Notef("WARNING: --%s is empty, so the flag is ignored.", flag.Name)
+		case overridden:
+			app.Notef("WARNING: --%s is repeated, so only its last value applies: %s.", flag.Name, quoteValue(flag))
+		}
+	}
+}
+
+func quoteValue(flag *pflag.Flag) string {
+	if flag.Value.Type() == "string" {
+		return fmt.Sprintf("%q", flag.Value)
+	}
+	return flag.Value.String()
+}
+
+// describeFilters lists the filters that apply. It omits search text, because standard error is
+// often a log.
+func describeFilters(cmd *cobra.Command) string {
+	var filters []string
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		switch flag.Value.(type) {
+		case *searchText:
+			filters = append(filters, fmt.Sprintf("--%s (%s search, text hidden)", flag.Name, searchKind(cmd)))
+		case *cli.Filter, *onceValue:
+			switch value := quoteValue(flag); value {
+			case `""`, "false":
+			case "true":
+				filters = append(filters, "--"+flag.Name)
+			default:
+				filters = append(filters, "--"+flag.Name+" "+value)
+			}
+		}
+	})
+	return strings.Join(filters, ", ")
+}
+
+// noteFilters prints the filters that apply. It prints nothing for messages that are selected only by
+// number or by a list of IDs.
+func noteFilters(app *cli.App, cmd *cobra.Command) {
+	all, _ := cmd.Flags().GetBool("all") // false if the command has no such flag
+	if filters := describeFilters(cmd); filters != "" || all {
+		app.Notef("Filters: %s.", cmp.Or(filters, "none"))
+	}
+}
+
+func searchKind(*cobra.Command) string { return "exact" }
