@@ -48,8 +48,8 @@ messages prints its filters on standard error. It omits the text of --payload-co
 
 An unset variable in a script results in an empty filter.
 
-  - discard rejects an empty filter with exit code 2, also beside other filters, numbers or --all. A
-    value of only white space or byte order marks counts as empty.
+  - discard rejects an empty filter with exit code 2, also beside other filters, numbers or --all.
+    Except in search text, a value of only white space or byte order marks counts as empty.
   - erase, cancel, reschedule and republish also reject an empty filter. Every command rejects an
     empty duration or search text.
   - list, failures, find, replay, requeue, retry and give-up ignore an empty filter, and warn. A

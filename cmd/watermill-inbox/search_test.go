@@ -149,13 +149,16 @@ func TestInvalidSearchIsAUsageError(t *testing.T) {
 	}
 	for _, command := range []string{"inbox list", "outbox list", "inbox discard --all --yes", "outbox discard --topic t --yes", "outbox republish --since 1h --yes"} {
 		for flags, want := range map[string]string{
-			"--payload-contains=":                "is empty",
-			"--metadata=":                        "is empty",
-			"--metadata needle":                  "KEY=VALUE",
-			"--metadata a=needle --metadata b=c": "set it once",
-			"--payload-contains needle\r":        "carriage return",
-			"--metadata=\ufeffk=needle":          "byte order mark",
-			"--payload-contains needle\xff":      "UTF-8",
+			"--payload-contains=":                       "is empty",
+			"--metadata=":                               "is empty",
+			"--metadata needle":                         "KEY=VALUE",
+			"--metadata a=needle --metadata b=c":        "set it once",
+			"--payload-contains needle\r":               "carriage return",
+			"--metadata=\ufeffk=needle":                 "byte order mark",
+			"--payload-contains needle\xff":             "UTF-8",
+			"--ignore-case":                             "--ignore-case applies only to",
+			"--ignore-case --payload-contains \t\u00a0": "only spaces",
+			"--ignore-case --metadata \t=needle":        "KEY=VALUE",
 		} {
 			rejects(command+" "+flags, want)
 		}

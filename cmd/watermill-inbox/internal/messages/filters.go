@@ -90,5 +90,3 @@ func noteFilters(app *cli.App, cmd *cobra.Command) {
 		app.Notef("Filters: %s.", cmp.Or(filters, "none"))
 	}
 }
-
-func searchKind(*cobra.Command) string { return "exact" }

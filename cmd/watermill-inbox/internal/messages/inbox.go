@@ -28,7 +28,7 @@ A running service notices retry, give-up and replay through a notification or a 
 seconds by default. The messages of a paused consumer wait until it is resumed.`
 	cmd.Example = cli.Examples(
 		"inbox list --consumer billing", "List the dead messages of a consumer",
-		"inbox list --state any --payload-contains order-4711", "Find the stored messages that mention an order",
+		"inbox list --state any --payload-contains order-4711 --ignore-case", "Find the stored messages that mention an order, in any letter case",
 		"inbox show 17 --payload", "Show message number 17 with its error and payload",
 		"inbox replay 17", "Handle dead message number 17 again",
 		"inbox replay --consumer billing --error 503", "Replay the dead messages whose last error contains 503",

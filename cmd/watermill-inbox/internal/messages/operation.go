@@ -90,6 +90,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		return fmt.Errorf("nothing was %s: %w", o.participle, cmp.Or(ctx.Err(), err)) // an interrupt also causes driver errors
 	}
 	noteFilters(app, cmd)
+	o.search.noteExact()
 	total := changedJSON{Asked: selected.asked}
 	if len(seqs) == 0 {
 		selected.reused, total.Skipped = o.skipReused(app, selected.reused)

@@ -17,16 +17,20 @@ import (
 )
 
 const (
-	payloadFlag  = "payload-contains"
-	metadataFlag = "metadata"
+	payloadFlag    = "payload-contains"
+	metadataFlag   = "metadata"
+	ignoreCaseFlag = "ignore-case"
 )
 
 // searchHelp ends the help of both lists.
 const searchHelp = `
 
 --payload-contains and --metadata search the stored messages that the state and the other filters
-select. The text is literal and case-sensitive. A JSON payload also matches with its escapes decoded,
-and with or without a space after its colons. Encrypted or compressed payloads cannot be searched.
+select. The text is literal, and the search is exact by default. With --ignore-case, both flags ignore
+letter case, outer spaces and Unicode normalization; --error and the other filters stay exact.
+
+A JSON payload also matches with its escapes decoded, and with or without a space after its colons.
+Encrypted or compressed payloads cannot be searched.
 
 A search uses no index. It reads messages until it has --limit matches, and reports its progress on
 standard error. If you interrupt it, it reports its matches and the value of --after that continues it.`
@@ -74,9 +78,10 @@ func IsSearchFlag(cmd *cobra.Command, flag string) bool {
 // addSearchFlags defines the search flags. The query is valid when cmd runs.
 func addSearchFlags(cmd *cobra.Command) *search.Query {
 	var payload, metadata searchText
-	cmd.Flags().Var(&payload, payloadFlag, "filter by literal, case-sensitive text in the payload")
+	cmd.Flags().Var(&payload, payloadFlag, "filter by literal text in the payload; case-sensitive unless --ignore-case is set")
 	cmd.Flags().Var(&metadata, metadataFlag, "filter by a whole metadata entry, as KEY=VALUE")
 	var q search.Query
+	cmd.Flags().BoolVar(&q.IgnoreCase, ignoreCaseFlag, false, "make --payload-contains and --metadata ignore letter case, outer spaces and Unicode normalization")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		if q.Payload, err = payload.parse(payloadFlag); err != nil {
 			return err
@@ -84,12 +89,21 @@ func addSearchFlags(cmd *cobra.Command) *search.Query {
 		if q.Metadata, err = metadata.parse(metadataFlag); err != nil {
 			return err
 		}
+		if q.IgnoreCase && !q.Active() {
+			return cli.Usagef("--%s applies only to --%s and --%s; add one of them, or omit the flag", ignoreCaseFlag, payloadFlag, metadataFlag)
+		}
 		if err := q.Validate("--"+payloadFlag, "--"+metadataFlag); err != nil {
 			return cli.Usagef("%w", err)
 		}
 		return nil
 	}
 	return &q
+}
+
+// searchKind names the kind of search that the flags of cmd select.
+func searchKind(cmd *cobra.Command) string {
+	ignoreCase, _ := cmd.Flags().GetBool(ignoreCaseFlag) // defined with the search flags
+	return search.Query{IgnoreCase: ignoreCase}.Kind()
 }
 
 // searcher applies a query to rows in order of their numbers. A nil searcher matches every row.
@@ -178,17 +192,19 @@ func (s *searcher) addListed(seq int64) {
 	}
 }
 
-// explainList explains a list that is empty or has failed with err, and returns the command's error.
+// explainList explains the result of a list, which may have failed with err, and returns the command's error.
 func (s *searcher) explainList(ctx context.Context, state string, err error) error {
 	switch {
 	case s == nil:
 		return err
 	case err == nil:
+		s.noteExact()
 		if len(s.listed) == 0 {
 			s.explainEmpty(state)
 		}
 		return nil
 	case s.searched > 0:
+		s.noteExact()
 		numbers := strings.Join(convert(s.listed, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
 		s.app.Notef("The search stopped after %s. Numbers of the matches so far: %s. To continue, add --after %d",
 			s.describe(state), cmp.Or(numbers, "none"), s.last)
@@ -196,11 +212,22 @@ func (s *searcher) explainList(ctx context.Context, state string, err error) err
 	return cmp.Or(ctx.Err(), err) // an interrupt also causes driver errors
 }
 
+// noteExact offers --ignore-case after an exact search. A search with matches can also have missed some.
+func (s *searcher) noteExact() {
+	if s != nil && !s.query.IgnoreCase {
+		s.app.Notef("The search was exact. To ignore letter case, outer spaces and Unicode normalization, add --%s", ignoreCaseFlag)
+	}
+}
+
 // explainEmpty reports the extent and the limits of a search without a match.
 func (s *searcher) explainEmpty(state string) {
 	s.app.Notef("Searched %s and found no match.", s.describe(state))
 	if state != stateAny {
-		s.app.Notef(`To search every state, run "watermill-inbox %s list --state any" with the same search flags.`, s.box)
+		command := "watermill-inbox " + string(s.box) + " list --state any"
+		if s.query.IgnoreCase {
+			command += " --" + ignoreCaseFlag
+		}
+		s.app.Notef("To search every state, run %q with the same search flags.", command)
 	}
 	s.app.Notef("%s", s.query.Caveat())
 }
