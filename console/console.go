@@ -10,7 +10,7 @@
 // Set the server's ReadTimeout, so that an unfinished request cannot hold a connection indefinitely.
 //
 // The templates, style sheet and script are embedded in the binary. Only keyboard shortcuts,
-// auto-refresh, "Select all" and Shift-click selection require JavaScript.
+// auto-refresh, copy buttons, "Select all" and Shift-click selection require JavaScript.
 package console
 
 import (
@@ -158,6 +158,7 @@ func (c *console) handler() http.Handler {
 		mux.Handle("GET /"+b.name, c.asked(see, c.list(b)))
 		mux.Handle("GET /"+b.name+"/{seq}", c.asked(see, c.message(b)))
 		mux.Handle("GET /"+b.name+"/{seq}/payload", c.asked(payloads, c.payload(b)))
+		mux.Handle("GET /"+b.name+"/{seq}/edit", c.asked(see, c.editReloaded(b)))
 		mux.Handle("POST /"+b.name+"/{seq}/edit", c.asked(edit, c.edit(b)))
 		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.asked(replay, c.reschedule(b)))
 		mux.Handle("POST /"+b.name+"/pause", c.asked(replay, c.pause(b)))

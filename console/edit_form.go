@@ -1,6 +1,7 @@
 package console
 
 import (
+	"html/template"
 	"net/http"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
@@ -8,6 +9,7 @@ import (
 
 // editForm holds the fields of the form that edits a dead message.
 type editForm struct {
+	URL               template.URL
 	Payload, Metadata string
 	Editable          bool // whether the form has a payload field
 	MetadataEditable  bool // whether the form has a metadata field
@@ -17,7 +19,7 @@ type editForm struct {
 
 // editForm returns the form with the stored content of d.
 func (c *console) editForm(d detail) editForm {
-	var form editForm
+	form := editForm{URL: editURL(d)}
 	if m := limitMetadata(metadata(d.Metadata)); m.Omitted == 0 { // saving a part would delete the rest
 		form.Metadata, form.MetadataEditable = asJSON(m.Entries), true
 	}

@@ -36,7 +36,7 @@ func TestF6_ConsoleChecksEditedJSON(t *testing.T) {
 
 		page := b.post(t, path+"/edit", http.StatusBadRequest, "payload", broken, "metadata", metadata)
 		require.Contains(t, page, "line 2, column 18: trailing comma; remove it")
-		require.Contains(t, page, `action="../../`+path+`/edit"`)
+		require.Contains(t, page, `action="../../`+path+`/edit?`)
 		require.Contains(t, page, `name="force" value="1">`)
 		require.Equal(t, broken, editFormText(t, page, "payload"))
 		require.JSONEq(t, metadata, editFormText(t, page, "metadata"))

@@ -72,7 +72,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		t, _ := tabOf(b, d.Standing())
 		actions := slices.DeleteFunc(c.offered(b, t, a), func(does action) bool { return !does.applies(d) })
 		data := map[string]any{"Self": fmt.Sprintf("%s/%d", b.name, d.Seq), "Box": b.name, "Message": d, "Findings": found, "Actions": confirmReused(actions, d.row), "Raw": c.cfg.Payload == nil}
-		data["State"] = d.label(found)
+		data["State"], data["CopyID"] = d.label(found), copyID(d.MessageID)
 		if erase(a) && !d.Erased {
 			data["Erasure"] = erasureOf(d)
 		}
@@ -118,26 +118,6 @@ func (d detail) message() *message.Message {
 	msg := message.NewMessage(d.MessageID, d.Payload)
 	msg.Metadata = metadata(d.Metadata)
 	return msg
-}
-
-// readable formats a payload for display. JSON is indented without changing its numbers. A binary
-// payload is shown as the hex values of its first bytes.
-func (c *console) readable(d detail) string {
-	if c.cfg.Payload != nil {
-		return truncate(c.cfg.Payload(d.TopicName(), d.message()), maxFormatted)
-	}
-	payload, rest := d.Payload, ""
-	if len(payload) > maxShown {
-		payload, rest = whole(payload[:maxShown]), fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
-	}
-	if !utf8.Valid(payload) {
-		const first = 512
-		return fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), payload[:min(len(payload), first)])
-	}
-	if indented, ok := indent(payload, indentLimit(len(payload))); ok {
-		return indented + rest
-	}
-	return strings.ReplaceAll(string(payload), "\r\n", "\n") + rest
 }
 
 // whole removes an incomplete UTF-8 sequence from the end of truncated text.
@@ -201,6 +181,10 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		if err == nil {
 			d, err = b.one(ctx, seq, true)
 		}
+		if errors.Is(err, errNoRow) && identified(r) {
+			c.editOutdated(w, r, a, b, http.StatusNotFound)
+			return
+		}
 		if err != nil {
 			c.failed(ctx, w, r, a, err)
 			return
@@ -238,6 +222,10 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			return
 		}
 		logEdited.Log(c.cfg.Logger, fields)
+		if changed.Changed == 0 && identified(r) && c.gone(r.Context(), b, seq) { // a concurrent request won, as after a double click
+			c.editOutdated(w, r, a, b, http.StatusOK)
+			return
+		}
 		var result did
 		c.explain(r.Context(), order{action: action{Done: "edited", state: "dead"}, box: b}, &result, []int64{seq}, nil, changed)
 		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0, "Unchanged": result.Unchanged, "Note": note})

@@ -1,5 +1,5 @@
-// Keyboard shortcuts, multi-row selection and auto-refresh. This script never changes a message,
-// and the rest of the console works without it.
+// Keyboard shortcuts, multi-row selection, copy buttons and auto-refresh. This script never changes
+// a message, and the rest of the console works without it.
 "use strict";
 
 const all = (selector) => [...document.querySelectorAll(selector)];
@@ -16,6 +16,43 @@ all(".script").forEach((part) => { part.hidden = false; });
 // A URL with only a message's number stops working after a replay, so show the URL that has its ID too.
 const bookmark = document.querySelector("a[rel=bookmark]");
 if (bookmark && !location.search) history.replaceState(null, "", bookmark.href + location.hash);
+
+// Replacing the history entry drops its form data, so a reload does not submit the form again.
+if (document.querySelector("[data-reload-as-get]")) history.replaceState(null, "", location.href);
+
+// copy writes text to the clipboard, and reports whether it succeeded.
+async function copy(text) {
+  try {
+    await navigator.clipboard.writeText(text);
+    return true;
+  } catch {
+    return copyFromField(text); // navigator.clipboard is missing over plain HTTP, and can be denied
+  }
+}
+
+function copyFromField(text) {
+  const focused = document.activeElement;
+  const field = Object.assign(document.createElement("textarea"), { className: "offscreen", readOnly: true, value: text });
+  document.body.append(field);
+  try {
+    field.select();
+    return document.execCommand("copy");
+  } catch {
+    return false;
+  } finally {
+    field.remove();
+    focused?.focus({ preventScroll: true });
+  }
+}
+
+all("[data-copy]").forEach((button) => button.addEventListener("click", async () => {
+  all(".copy .note").forEach((note) => { note.textContent = ""; });
+  // Unlike innerText, textContent includes the folded parts.
+  const copied = await copy(button.dataset.copy || document.querySelector(".payload").textContent);
+  const note = button.nextElementSibling;
+  note.classList.toggle("warn", !copied);
+  note.textContent = copied ? "Copied." : "Copying failed. Select the text and copy it manually.";
+}));
 
 function move(by) {
   if (rows.length === 0) return;

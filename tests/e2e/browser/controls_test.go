@@ -106,7 +106,7 @@ func TestF3_F5_OperatorCancelsReschedulesAndErases(t *testing.T) {
 	p.fits("erase-done")
 	p.open("outbox/3")
 	require.Contains(t, p.text(), "of this message were erased")
-	require.Zero(t, ask[int](p, `document.querySelectorAll("main button, main a.button, .payload").length`))
+	require.Zero(t, ask[int](p, `document.querySelectorAll("main button:not(.id button), main a.button, .payload").length`))
 }
 
 func TestF6_OperatorFixesInvalidJSON(t *testing.T) {

@@ -1,0 +1,70 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"html/template"
+	"net/http"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// An edit gives the message a new number, so a reload of the result requests a number that no longer
+// exists. The form's URL therefore identifies the message too, as the URL of its page does.
+
+// editURL returns the relative URL to which the edit form of d is submitted.
+func editURL(d detail) template.URL {
+	// Only other programs store longer names, and these must not make the form's URL too long to submit.
+	const maxIdentity = 4 << 10
+	page, identity, _ := strings.Cut(string(d.URL()), "?")
+	if len(identity) > maxIdentity {
+		return template.URL(page + "/edit")
+	}
+	return template.URL(page + "/edit?" + identity)
+}
+
+// editReloaded returns the handler that redirects a GET request for an edit's URL to the message's
+// page. The script turns a reload of the result into such a request.
+func (c *console) editReloaded(b *box) func(http.ResponseWriter, *http.Request, Access) {
+	return func(w http.ResponseWriter, r *http.Request, a Access) {
+		seq, err := numbered(r)
+		if err != nil {
+			c.failed(r.Context(), w, r, a, err)
+			return
+		}
+		page := fmt.Sprintf("%s%s/%d?%s", root(r), b.name, seq, r.URL.Query().Encode())
+		w.Header().Set("Location", strings.TrimSuffix(page, "?")) // http.Redirect would drop the path prefix
+		w.WriteHeader(http.StatusFound)
+	}
+}
+
+// identified reports whether the URL of r has a message ID.
+func identified(r *http.Request) bool { return r.URL.Query().Get("id") != "" }
+
+// gone reports whether the number seq no longer exists.
+func (c *console) gone(ctx context.Context, b *box, seq int64) bool {
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	defer cancel()
+	_, err := b.one(ctx, seq, false)
+	return errors.Is(err, errNoRow)
+}
+
+// editOutdated responds to an edit of a number that no longer exists with the message's current state.
+// It does not redirect: the form may be stale instead of resubmitted, and then the user must learn
+// that the edit was not saved.
+func (c *console) editOutdated(w http.ResponseWriter, r *http.Request, a Access, b *box, status int) {
+	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+	defer cancel()
+	l := inbox.Lookup{MessageID: r.URL.Query().Get("id")}
+	var found []inbox.Finding
+	if l.Validate() == nil {
+		var err error
+		if found, err = c.findings(ctx, l); err != nil {
+			c.failed(ctx, w, r, a, err)
+			return
+		}
+	}
+	c.write(w, r, a, status, "edited", "Edit a message", map[string]any{"Box": b.name, "Outdated": true, "Message": l, "Findings": found, "Self": ""})
+}

@@ -1,0 +1,97 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+)
+
+// Each fold adds about 60 bytes of markup, and browsers limit the nesting of elements.
+const (
+	maxFolds     = 1000
+	maxFoldDepth = 32
+)
+
+// segment is a part of a displayed payload. The texts of all segments add up to the payload, with a
+// newline after each segment that opens a fold.
+type segment struct {
+	Text   string
+	Opens  bool // Text is the line that starts a fold
+	Closes bool // a fold ends after Text
+}
+
+// block is a nested JSON array or object whose content has lines of its own.
+type block struct {
+	depth int // 1 for a member of the top-level value
+	head  int // the offset of the line that has the opening bracket
+	body  int // the offset of the next line
+	end   int // the offset of the line that has the closing bracket
+}
+
+// fold splits text at the boundaries of its nested JSON values. It returns a single segment if text
+// is not JSON, or has no line breaks to fold at.
+func fold(text string) []segment {
+	var segments []segment
+	var done int   // the length of text that segments cover
+	var ends []int // of the open folds, innermost last
+	closeUpTo := func(offset int) {
+		for len(ends) > 0 && ends[len(ends)-1] <= offset {
+			end := ends[len(ends)-1]
+			segments = append(segments, segment{Text: text[done:end], Closes: true})
+			done, ends = end, ends[:len(ends)-1]
+		}
+	}
+	for _, b := range limitBlocks(blocks(text)) {
+		closeUpTo(b.head)
+		segments = append(segments, segment{Text: text[done:b.head]}, segment{Text: text[b.head : b.body-1], Opens: true})
+		done, ends = b.body, append(ends, b.end)
+	}
+	closeUpTo(len(text))
+	return append(segments, segment{Text: text[done:]})
+}
+
+// blocks returns the blocks of text down to maxFoldDepth, ordered by their start.
+func blocks(text string) (found []block) {
+	if !json.Valid([]byte(text)) {
+		return nil
+	}
+	var open []block
+	var line int // the offset of the current line
+	var inString, escaped bool
+	var blank bool // whether the current line has only whitespace so far
+	for i, c := range []byte(text) {
+		switch {
+		case inString:
+			inString, escaped = escaped || c != '"', !escaped && c == '\\'
+		case c == '"':
+			inString = true
+		case c == '\n':
+			line = i + 1
+		case c == '[' || c == '{':
+			b := block{depth: len(open), head: line}
+			if strings.HasPrefix(text[i+1:], "\n") {
+				b.body = i + 2
+			}
+			open = append(open, b)
+		case c == ']' || c == '}':
+			b := open[len(open)-1]
+			open, b.end = open[:len(open)-1], line
+			if blank && b.body > 0 && b.body < b.end && b.depth > 0 && b.depth <= maxFoldDepth {
+				found = append(found, b)
+			}
+		}
+		blank = c == '\n' || blank && (c == ' ' || c == '\t')
+	}
+	slices.SortFunc(found, func(a, b block) int { return cmp.Compare(a.head, b.head) })
+	return found
+}
+
+// limitBlocks removes the deepest levels until at most maxFolds blocks remain. It removes whole
+// levels, so that the elements of an array look alike.
+func limitBlocks(all []block) []block {
+	for depth := maxFoldDepth; len(all) > maxFolds; depth-- {
+		all = slices.DeleteFunc(all, func(b block) bool { return b.depth == depth })
+	}
+	return all
+}

@@ -1,0 +1,76 @@
+package console
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+)
+
+// copyButton describes the button that copies a displayed text.
+type copyButton struct {
+	Text    string // empty for the payload, which the script reads from its element
+	Label   string // empty if there is nothing to copy
+	Warning string // how the displayed text differs from its source
+}
+
+// copyButtonFor returns the button for shown, which the page sanitizes for display. name is the
+// text's name in labels, and truncated reports whether the page omits a part.
+func copyButtonFor(name, shown string, truncated bool) (b copyButton) {
+	switch {
+	case truncated:
+		b.Label, b.Warning = "Copy partial "+name, "The "+name+" is too large to display in full, so a copy is incomplete."
+	case sanitize(shown) != shown:
+		b.Label, b.Warning = "Copy "+name+" as shown", "The "+name+" has control characters or invalid UTF-8. The page and a copy have � in their place."
+	case shown != "":
+		b.Label = "Copy " + name
+	}
+	return b
+}
+
+// copyID returns the button that copies a message ID, as [text] displays it.
+func copyID(id string) copyButton {
+	b := copyButtonFor("ID", id, len(id) > maxField)
+	b.Text = text(id)
+	return b
+}
+
+// payloadView is a payload as the message page displays it.
+type payloadView struct {
+	Segments []segment // sanitized
+	Copy     copyButton
+}
+
+// LeadingNewline reports whether the text starts with a newline, which HTML drops after <pre>.
+func (v payloadView) LeadingNewline() bool { return strings.HasPrefix(v.Segments[0].Text, "\n") }
+
+// textView returns the view of a payload's text, whose size the caller has limited.
+func textView(shown string, truncated bool) payloadView {
+	return payloadView{Segments: fold(sanitize(shown)), Copy: copyButtonFor("payload", shown, truncated)}
+}
+
+// readable formats a payload for display. JSON is indented without changing its numbers. A binary
+// payload is shown as the hex values of its first bytes, and has no copy button.
+func (c *console) readable(d detail) payloadView {
+	if c.cfg.Payload != nil {
+		custom := c.cfg.Payload(d.TopicName(), d.message())
+		return textView(truncate(custom, maxFormatted), len(custom) > maxFormatted)
+	}
+	payload, rest := d.Payload, ""
+	if len(payload) > maxShown {
+		payload, rest = whole(payload[:maxShown]), fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
+	}
+	if !utf8.Valid(payload) {
+		const first = 512
+		dump := fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), payload[:min(len(payload), first)])
+		return payloadView{Segments: []segment{{Text: dump}}, Copy: copyButton{Warning: "A binary payload cannot be copied as text."}}
+	}
+	if indented, ok := indent(payload, indentLimit(len(payload))); ok {
+		return textView(indented+rest, rest != "")
+	}
+	shown := strings.ReplaceAll(string(payload), "\r\n", "\n")
+	view := textView(shown+rest, rest != "")
+	if view.Copy.Warning == "" && len(shown) != len(payload) {
+		view.Copy.Label, view.Copy.Warning = "Copy payload as shown", "The payload has CRLF line endings. The page and a copy have LF in their place."
+	}
+	return view
+}
