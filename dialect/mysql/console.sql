@@ -129,7 +129,7 @@ JOIN (SELECT false AS ended UNION ALL SELECT true) AS e ON NOT e.ended OR g.plac
 -- part: asked
 {and_end $8}
 LEFT JOIN {1} AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq AND NOT e.ended
-WHERE (e.ended OR ($3 = '' OR o.topic = $3) AND ($4 = '' OR LOCATE($4, o.last_error) > 0))
+WHERE (e.ended OR (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0))
 
 -- part: finished
 FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at DESC, seq DESC) AS place FROM (
@@ -140,12 +140,12 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at DESC, seq DESC) AS place FR
 
 -- name: inbox_finished
 SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL
-{finished inbox_stored} AND (e.ended OR ($2 = '' OR o.consumer = $2) AND (o.state <> 'dead' OR {taken o.consumer, o.message_id} IS NULL))
+{finished inbox_stored} AND (e.ended OR (LENGTH($2) = 0 OR o.consumer = $2) AND (o.state <> 'dead' OR {taken o.consumer, o.message_id} IS NULL))
 ORDER BY g.at DESC, g.seq DESC;
 
 -- name: outbox_finished
 SELECT g.seq, '', {shown}, g.at, NULL
-{finished outbox_messages} AND (e.ended OR $2 = '')
+{finished outbox_messages} AND (e.ended OR LENGTH($2) = 0)
 ORDER BY g.at DESC, g.seq DESC;
 
 -- A derived table k with the queues of the consumer $2, or of all consumers if $2 is empty. Retry
@@ -154,7 +154,7 @@ ORDER BY g.at DESC, g.seq DESC;
 -- part: wanted_queues
 (SELECT consumer, IF($5 AND $6 <= now, now, $6) AS at, IF($5 AND $6 <= now, 9223372036854775807, $7) AS seq,
         IF($5 OR $1 = 'leased', 9223372036854775807, now) AS until
- FROM {queues} WHERE ($2 = '' OR consumer IN ($2, CONCAT($2, $9))) AND ($9 <> '' OR NOT ({is_retry_queue consumer}))) AS k
+ FROM {queues} WHERE (LENGTH($2) = 0 OR consumer IN ($2, CONCAT($2, $9))) AND ($9 <> '' OR NOT ({is_retry_queue consumer}))) AS k
 
 -- part: wanted
 (o.due_at > k.at OR o.due_at = k.at AND o.seq > k.seq) AND o.due_at <= k.until
@@ -224,7 +224,7 @@ WITH found AS (
 -- The result of outbox_open for the rows in the CTE named found.
 -- part: outbox_page
 SELECT g.seq, '', {shown}, g.at, o.lease_until
-{first_due outbox_messages} AND (e.ended OR $2 = '')
+{first_due outbox_messages} AND (e.ended OR LENGTH($2) = 0)
 ORDER BY g.at, g.seq;
 
 -- part: numbered_by_name
@@ -244,7 +244,7 @@ FROM ({numbered_by_name} FROM (
 LEFT JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = g.consumer AND f.message_id = g.message_id AND NOT e.ended
 LEFT JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = f.consumer AND o.message_id = f.message_id AND o.state = 'accepted'
 LEFT JOIN inbox_stored AS r FORCE INDEX (inbox_stored_id) ON r.consumer = {retry_queue f.consumer} AND r.message_id = f.message_id AND r.state = 'accepted'
-WHERE e.ended OR ($1 = '' OR f.consumer = $1) AND ($2 = '' OR f.topic = $2) AND ($3 = '' OR LOCATE($3, f.last_error) > 0)
+WHERE e.ended OR (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, f.last_error) > 0)
     AND NOT ({taken f.consumer, f.message_id} <=> 'p')
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
@@ -255,7 +255,7 @@ FROM ({numbered_by_name} FROM (
           WHERE state = 'p' AND recorded_at > {now} - 86400000000 AND (recorded_at < $2 OR recorded_at = $2 AND (consumer < $3 OR consumer = $3 AND message_id < $4))
           ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT $5) AS l) AS g
 {and_end $5}
-WHERE e.ended OR $1 = '' OR g.consumer = $1
+WHERE e.ended OR LENGTH($1) = 0 OR g.consumer = $1
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
 -- part: detail

@@ -73,7 +73,7 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 --
 -- A consumer with few records is read by its name, and everything else by time.
 -- name: failures
-SELECT $1 <> '' AND (SELECT 1 FROM inbox_failures FORCE INDEX (PRIMARY) WHERE consumer = $1 LIMIT 1000, 1) IS NULL INTO @inbox_few;
+SELECT LENGTH($1) > 0 AND (SELECT 1 FROM inbox_failures FORCE INDEX (PRIMARY) WHERE consumer = $1 LIMIT 1000, 1) IS NULL INTO @inbox_few;
 ({failing PRIMARY} AND @inbox_few ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5)
 UNION ALL
 ({failing inbox_failures_age} AND NOT @inbox_few ORDER BY f.last_failed_at DESC LIMIT $5)
@@ -83,7 +83,7 @@ ORDER BY last_failed_at DESC, attempts DESC;
 -- part: failing
 SELECT f.consumer, f.message_id, f.topic, f.attempts, f.last_error, f.first_failed_at, f.last_failed_at
 FROM inbox_failures AS f FORCE INDEX ({1})
-WHERE ($1 = '' OR f.consumer = $1) AND ($2 = '' OR f.topic = $2) AND ($3 = '' OR LOCATE($3, f.last_error) > 0)
+WHERE (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, f.last_error) > 0)
   AND f.last_failed_at <= {now} - $4
   AND NOT ({taken f.consumer, f.message_id} <=> 'p')
 
@@ -162,7 +162,7 @@ SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now} {unless_kept};
 --   $7  whether to return payloads
 -- name: list_dead
 SELECT {dead_columns}
-FROM inbox_stored AS o WHERE o.state = 'dead' AND o.seq > $5 AND ($1 = '' OR o.consumer = $1) AND {dead_fits}
+FROM inbox_stored AS o WHERE o.state = 'dead' AND o.seq > $5 AND (LENGTH($1) = 0 OR o.consumer = $1) AND {dead_fits}
 ORDER BY o.seq LIMIT $6;
 
 -- It merges one page of each consumer. k.stop is the first row after that page, or NULL.
@@ -170,8 +170,8 @@ ORDER BY o.seq LIMIT $6;
 {whole} {select_deep} {dead_columns}
 FROM (SELECT o.seq
       FROM (SELECT DISTINCT k.*, (SELECT o.seq FROM {after_cursor} AND {dead_fits} LIMIT $6, 1) AS stop
-            FROM (SELECT consumer, 'dead' AS state, $5 AS after_seq FROM {queues} WHERE $1 = ''
-                  UNION ALL SELECT CAST($1 AS BINARY), 'dead', $5 FROM DUAL WHERE $1 <> '') AS k) AS k
+            FROM (SELECT consumer, 'dead' AS state, $5 AS after_seq FROM {queues} WHERE LENGTH($1) = 0
+                  UNION ALL SELECT CAST($1 AS BINARY), 'dead', $5 FROM DUAL WHERE LENGTH($1) > 0) AS k) AS k
       STRAIGHT_JOIN {after_cursor} AND o.seq < COALESCE(k.stop, 9223372036854775807) AND {dead_fits}
       {ranged NULL} ORDER BY seq LIMIT $6) AS g
 {row inbox_stored}
@@ -183,7 +183,7 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 
 -- Whether the dead row o matches the arguments $2 to $4 of list_dead, and has no inbox row.
 -- part: dead_fits
-($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0) AND o.finished_at <= {now} - $4
+(LENGTH($2) = 0 OR o.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, o.last_error) > 0) AND o.finished_at <= {now} - $4
   AND {taken o.consumer, o.message_id} IS NULL
 
 -- Inserts inbox rows in state 'a' (accepted) for dead messages, as the first step of a replay.

@@ -33,12 +33,12 @@ WITH failing AS (
 )
 SELECT 0, o.consumer, o.topic, o.message_id, o.last_error, LEAST(o.first_failed_at, o.last_failed_at), o.last_failed_at
 FROM failing AS g STRAIGHT_JOIN inbox_failures AS o FORCE INDEX (PRIMARY) ON o.consumer = g.consumer AND o.message_id = g.message_id
-WHERE ($1 = '' OR o.consumer = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0) AND NOT ({taken o.consumer, o.message_id} <=> 'p')
+WHERE (LENGTH($1) = 0 OR o.consumer = $1) AND (LENGTH($2) = 0 OR o.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, o.last_error) > 0) AND NOT ({taken o.consumer, o.message_id} <=> 'p')
 UNION ALL
 SELECT 0, {owner o.consumer}, o.topic, o.message_id, {reported_error}, g.first_expired_at, g.last_expired_at
 FROM expired AS g {row inbox_stored}
 WHERE o.finished_at IS NULL AND {reported_error} IS NOT NULL AND g.last_expired_at <= {now} - $4
-  AND ($1 = '' OR {owner o.consumer} = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, {reported_error}) > 0)
+  AND (LENGTH($1) = 0 OR {owner o.consumer} = $1) AND (LENGTH($2) = 0 OR o.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, {reported_error}) > 0)
   AND NOT ({taken {owner o.consumer}, o.message_id} <=> 'p')
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL FROM DUAL WHERE (SELECT COUNT(*) FROM failing) >= $5 OR (SELECT COUNT(*) FROM expired) >= $5;

@@ -6,7 +6,7 @@
 
 -- Whether the row o matches the consumer, topic and error filters $1 to $3.
 -- part: asked
-($1 = '' OR o.consumer = $1) AND ($2 = '' OR o.topic = $2) AND ($3 = '' OR LOCATE($3, o.last_error) > 0)
+(LENGTH($1) = 0 OR o.consumer = $1) AND (LENGTH($2) = 0 OR o.topic = $2) AND (LENGTH($3) = 0 OR LOCATE($3, o.last_error) > 0)
 
 -- An extra result row with a NULL error. It is returned only if the statement reached its limit of
 -- $5 examined rows, and tells the caller that there may be more failures.
@@ -89,7 +89,7 @@ WITH dead AS (
 SELECT o.seq, o.topic, o.message_id, o.last_error, g.dead, LEAST(COALESCE(o.finished_at, o.due_at), {now}) AS at
 FROM (SELECT * FROM dead UNION ALL SELECT * FROM free UNION ALL SELECT * FROM keyed) AS g {row outbox_messages}
 WHERE (g.dead OR o.rejections > 0) AND o.last_error IS NOT NULL
-  AND ($1 = '' OR o.topic = $1) AND ($2 = '' OR LOCATE($2, o.last_error) > 0) AND ($3 = 0 OR COALESCE(o.finished_at, o.due_at) <= {now} - $3)
+  AND (LENGTH($1) = 0 OR o.topic = $1) AND (LENGTH($2) = 0 OR LOCATE($2, o.last_error) > 0) AND ($3 = 0 OR COALESCE(o.finished_at, o.due_at) <= {now} - $3)
 UNION ALL SELECT 0, '', '', NULL, 1, NULL FROM dead HAVING COUNT(*) = $4
 UNION ALL SELECT 0, '', '', NULL, 0, NULL FROM free HAVING COUNT(*) = $4
 UNION ALL SELECT 0, '', '', NULL, 0, NULL FROM keyed HAVING COUNT(*) = $4

@@ -208,7 +208,7 @@ HEX(o.topic) REGEXP JSON_UNQUOTE(JSON_EXTRACT({1}, '$.regexp'))
 
 -- The smallest ordering key after $2, or '' if $2 is empty.
 -- part: first_key
-CONCAT($2, IF($2 = '', '', 0x00))
+CONCAT($2, IF(LENGTH($2) = 0, '', 0x00))
 
 -- Whether the row o is the head of an ordering key after $2, is selected by the filter $1, and can be
 -- leased.
@@ -391,8 +391,8 @@ SET o.rejections = g.rejections, o.last_error = g.error,
 
 -- Whether the row o matches the filters $2 to $7 of the list statement.
 -- part: fits
-o.seq > $2 AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR o.tenant_id = $4) AND ($5 = '' OR o.ordering_key = $5)
-         AND ($6 = '' OR LOCATE($6, o.last_error) > 0) AND ($7 = 0 OR COALESCE(o.finished_at, o.due_at) <= {now} - $7)
+o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_id = $4) AND (LENGTH($5) = 0 OR o.ordering_key = $5)
+         AND (LENGTH($6) = 0 OR LOCATE($6, o.last_error) > 0) AND ($7 = 0 OR COALESCE(o.finished_at, o.due_at) <= {now} - $7)
 
 -- Returns one page of outbox rows in sequence order.
 --
@@ -431,7 +431,7 @@ o.seq > $2 AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR o.tenant_id = $4) AND (
         (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE $1 = '' AND {fits} ORDER BY o.seq LIMIT $8)};
 
 -- part: of_key
-($1 IN ('pending', 'leased') AND $5 <> '')
+($1 IN ('pending', 'leased') AND LENGTH($5) > 0)
 
 -- The result of the list statement for the sequence numbers that the query {1} returns.
 -- part: page

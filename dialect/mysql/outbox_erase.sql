@@ -80,7 +80,7 @@ SELECT min(message_id), max(message_id) FROM (
 -- Selects the attempts of the topic $1, the message IDs $2 to $3, and the tenant $4. An empty tenant
 -- matches any.
 -- part: attempts
-box = 'outbox' AND name = $1 AND message_id BETWEEN $2 AND $3 AND ($4 = '' OR tenant_id = $4)
+box = 'outbox' AND name = $1 AND message_id BETWEEN $2 AND $3 AND (LENGTH($4) = 0 OR tenant_id = $4)
 
 -- Arguments: see the part named attempts.
 -- name: count_attempts

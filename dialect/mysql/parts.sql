@@ -16,6 +16,9 @@
 -- its primary key. Other transactions cannot insert into those gaps. The SELECT of an INSERT and the
 -- subquery of a SET are locking reads. Such a statement must therefore lock only rows that exist.
 --
+-- Use LENGTH to test a name or filter for emptiness. The connection's collation can ignore trailing
+-- spaces, so that a space equals the empty string.
+--
 -- Only MySQL executes /*! … */, and only MariaDB executes /*M! … */. The SQL must not contain a
 -- question mark, because each numbered argument is replaced with that placeholder.
 
@@ -223,7 +226,7 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 -- part: claim
 {whole} WITH RECURSIVE near AS (
     SELECT lane, seq FROM {table} FORCE INDEX ({table}_order)
-    WHERE {of_queue 11} lane >= CONCAT($6, IF($6 = '', '', 0x00)) ORDER BY lane, seq LIMIT $7
+    WHERE {of_queue 11} lane >= CONCAT($6, IF(LENGTH($6) = 0, '', 0x00)) ORDER BY lane, seq LIMIT $7
 ), walk (previous, lane, n) AS (
     SELECT MAX(lane), MAX(lane), COUNT(DISTINCT lane) FROM near HAVING COUNT(*) >= $7
     UNION ALL

@@ -196,7 +196,7 @@ FROM (SELECT s.*, IF(RIGHT(s.consumer, LENGTH($1)) = $1, LEFT(s.consumer, LENGTH
       FROM inbox_stored AS s
       WHERE s.state IN ('accepted', 'leased') AND (s.last_error IS NOT NULL OR RIGHT(s.consumer, LENGTH($1)) = $1)) AS o
 LEFT JOIN inbox_failures AS f ON f.consumer = o.own AND f.message_id = o.message_id
-WHERE o.seq > $6 AND ($2 = '' OR o.own = $2) AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR LOCATE($4, o.last_error) > 0)
+WHERE o.seq > $6 AND (LENGTH($2) = 0 OR o.own = $2) AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0)
   AND ($5 = 0 OR f.last_failed_at <= {now} - $5)
   AND COALESCE({taken o.own, o.message_id}, '') NOT IN ('p', IF(o.own = o.consumer, 'p', 'a'))
 ORDER BY o.seq LIMIT $7;
@@ -209,11 +209,11 @@ ORDER BY o.seq LIMIT $7;
 -- name: list_postponed_indexed
 {whole} WITH near AS (
     SELECT o.seq FROM (SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq > $6 ORDER BY seq LIMIT $7) AS g {row inbox_stored}
-    WHERE o.state IN ('accepted', 'leased') AND ($2 = '' OR {owner o.consumer} = $2) AND {retrying}
+    WHERE o.state IN ('accepted', 'leased') AND (LENGTH($2) = 0 OR {owner o.consumer} = $2) AND {retrying}
 ), wanted AS (
     SELECT DISTINCT k.*, $6 AS after_seq, IF({is_retry_queue k.consumer}, false, (SELECT 1 FROM {failed} LIMIT 1000, 1) IS NULL) AS few
     FROM (SELECT k.consumer, s.state FROM {queues} JOIN (SELECT 'accepted' AS state UNION ALL SELECT 'leased') AS s
-          WHERE ($2 = '' OR {owner k.consumer} = $2) AND (SELECT COUNT(*) FROM near) < $7) AS k
+          WHERE (LENGTH($2) = 0 OR {owner k.consumer} = $2) AND (SELECT COUNT(*) FROM near) < $7) AS k
 )
 {select_deep} o.seq, {owner o.consumer}, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $8 THEN o.payload END, o.metadata, o.content_type, o.source, o.due_at, o.rejections, COALESCE(o.last_error, ''), {last_failure}
@@ -239,7 +239,7 @@ ORDER BY o.seq;
 -- Whether list_postponed returns the unfinished row o, if it selects the row's consumer.
 -- part: retrying
 (LENGTH(o.last_error) >= 0 OR {is_retry_queue o.consumer})
-    AND ($3 = '' OR o.topic = $3) AND ($4 = '' OR LOCATE($4, o.last_error) > 0) AND ($5 = 0 OR {last_failure} <= {now} - $5)
+    AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0) AND ($5 = 0 OR {last_failure} <= {now} - $5)
     AND COALESCE({taken {owner o.consumer}, o.message_id}, '') NOT IN ('p', IF({is_retry_queue o.consumer}, 'a', 'p'))
 
 -- Whether the row o is a retrying message that is not yet due.

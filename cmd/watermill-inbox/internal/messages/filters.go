@@ -22,7 +22,7 @@ func setFilters(cmd *cobra.Command) (flags []*pflag.Flag) {
 }
 
 // rejectEmptyFilters protects a deletion from an unset variable in a script, which would widen the
-// selection. Spaces count as empty, because MySQL compares them equal to the empty string.
+// selection. Spaces count as empty, because --error "$A $B" would match nearly every error.
 func rejectEmptyFilters(cmd *cobra.Command) error {
 	for _, flag := range setFilters(cmd) {
 		problem := "is empty"
