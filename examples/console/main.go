@@ -36,7 +36,7 @@ func main() {
 	err := run(ctx, *listen, *every, func(address, file string) {
 		fmt.Println("The console is at", address, "(press Ctrl-C to stop)")
 		fmt.Println(`Things to try:
-  - Search for 526, change the currency of that order's dead message to EUR, and replay it.
+  - Search for 526 or buyer526@example.com, change the currency of that order's dead message to EUR, and replay it.
   - Replay the error group "mail template is missing". Its messages then succeed.
   - Resume the consumer loyalty, cancel a scheduled message, or erase the tenant customer-5.`)
 		fmt.Printf("To use the CLI on the same database, run in another terminal:\n  export WATERMILL_INBOX_DSN=%s\n  go run ./cmd/watermill-inbox --help\n", file)

@@ -127,7 +127,8 @@ func (s *shop) place(ctx context.Context, order int) error {
 		currency = "EURO" // billing rejects this typo
 	}
 	event := func(topic string) outboxstore.Envelope {
-		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, `{"order":%d,"total":%d.50,"currency":%q}`, order, 10+order%90, currency))
+		const payload = `{"order":%d,"total":%d.50,"currency":%q,"customer":{"email":"Buyer%[1]d@Example.com"}}`
+		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, payload, order, 10+order%90, currency))
 		msg.Metadata.Set("order", fmt.Sprint(order))
 		msg.Metadata.Set("correlation_id", fmt.Sprint("order-", order))
 		return outboxstore.Envelope{Topic: topic, Message: msg, Tenant: fmt.Sprint("customer-", order%10), Source: "shop", ContentType: "application/json"}
