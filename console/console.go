@@ -56,7 +56,8 @@ type Config struct {
 	// Link is an optional HTTP or HTTPS URL, which the page header shows as "Dashboard".
 	Link string
 	// Timeout limits the total time of the queries for one page. When it expires, the page reports
-	// what is missing. It does not limit actions such as Replay.
+	// what is missing. It does not limit actions such as Replay. Before an action on unfinished
+	// messages, the confirmation page can count for up to 15 seconds, even if Timeout is shorter.
 	// A search has a separate timeout of the same length, and pauses after half of it.
 	//
 	// Defaults to 2 seconds.
