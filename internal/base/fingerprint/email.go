@@ -8,8 +8,8 @@ import (
 )
 
 // withoutAddresses replaces each e-mail address in text, a result of [withoutValues], together with
-// any quotes or angle brackets around it.
-func withoutAddresses(text []byte) []byte {
+// any quotes or angle brackets around it. It updates the offsets of codes.
+func withoutAddresses(text []byte, codes []code) []byte {
 	var out []byte
 	done := 0
 	for from := 0; ; {
@@ -27,6 +27,7 @@ func withoutAddresses(text []byte) []byte {
 			start, end = start-1, end+1
 		}
 		out = append(append(out, text[done:start]...), address...)
+		moveCodes(codes, len(out)-len(address), end-start, len(address))
 		done, from = end, end
 	}
 	if out == nil {

@@ -43,25 +43,40 @@ const (
 // cases in which later lines are included. The result contains only printable characters.
 func Text(message string) string {
 	message = firstLine(strings.TrimSpace(message))
-	text, codes := withoutValues(message, make([]code, 0, usualCodes))
-	return shorten(message, withoutAddresses(withStatuses(text, codes)))
+	all := versions(message)
+	return shorten(message, all[len(all)-1])
+}
+
+// versions returns the unshortened fingerprints of a line in all releases, oldest first:
+//
+//  1. The first replaces status codes and keeps e-mail addresses.
+//  2. The second keeps status codes and replaces e-mail addresses.
+//  3. The third also keeps the status code in "404 NOT_FOUND".
+func versions(line string) [3][]byte {
+	first, codes := withoutValues(line, make([]code, 0, usualCodes))
+	second := withoutAddresses(withStatuses(first, codes, slotAt), codes)
+	return [...][]byte{first, second, withStatuses(second, codes, slotBeforeConstant)}
 }
 
 // Matches reports whether the filter group selects an error message. group is a result of [Text],
-// or a fingerprint from an earlier release, which replaced status codes and kept e-mail addresses.
-// Such a fingerprint is the result of [withoutValues] alone.
+// or a fingerprint from an earlier release; see [versions].
 //
-// The two kinds of fingerprint are equal only if they select the same messages. Two rules ensure
-// that, and any change to the fingerprint must keep them:
+// Fingerprints of different versions are equal only if they select the same messages. Three rules
+// ensure that, and any change to the fingerprint must keep them:
 //
-//   - Whether Text changes the earlier fingerprint depends only on that fingerprint, and not on the
-//     values that it hides. "got 17" thus becomes "got ##", because "got #" also selects "got 503".
-//   - Every change adds digits or ##, which an earlier fingerprint cannot contain.
+//   - A released version never changes. A change adds a version, which edits the previous one.
+//   - Whether a version changes the previous fingerprint depends only on that fingerprint, and not on
+//     the values that it hides. "got 17" thus becomes "got ##", because "got #" also selects "got 503".
+//   - Every change adds digits or ## in a position where no earlier version can have them.
 func Matches(group, message string) bool {
 	message = firstLine(strings.TrimSpace(message))
-	text, codes := withoutValues(message, make([]code, 0, usualCodes))
-	current := withoutAddresses(withStatuses(text, codes))
-	return group == shorten(message, current) || !bytes.Equal(current, text) && group == shorten(message, text)
+	all := versions(message)
+	for i, text := range all {
+		if (i == 0 || !bytes.Equal(text, all[i-1])) && group == shorten(message, text) {
+			return true
+		}
+	}
+	return false
 }
 
 // shorten limits the length of pattern, the fingerprint of message.

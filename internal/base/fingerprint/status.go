@@ -14,6 +14,18 @@ type code struct {
 	value  int
 }
 
+// moveCodes updates the offsets after the removed bytes at start were replaced with added bytes.
+func moveCodes(codes []code, start, removed, added int) {
+	for i := range codes {
+		switch c := &codes[i]; {
+		case c.offset >= start+removed:
+			c.offset += added - removed
+		case c.offset >= start:
+			c.offset = -1 // the placeholder was replaced
+		}
+	}
+}
+
 // slot describes which numbers are status codes at a position in an error.
 type slot int
 
@@ -31,25 +43,27 @@ func (s slot) accepts(value int) bool {
 	return 100 <= value && value <= 599
 }
 
-// withStatuses puts the status codes back into text, a result of [withoutValues]. Any other value
-// in the position of a status code becomes ##; see [Matches].
-func withStatuses(text []byte, codes []code) []byte {
+// withStatuses puts the status codes back into text, where classify finds them. Any other value
+// in the position of a status code becomes ##; see [Matches]. It updates the offsets of codes.
+func withStatuses(text []byte, codes []code, classify func(text []byte, i int) slot) []byte {
 	var out []byte
 	done := 0
 	for i, c := range text {
 		if c != variable {
 			continue
 		}
-		s := slotAt(text, i)
+		s := classify(text, i)
 		if s == noStatus {
 			continue
 		}
 		out, done = append(slices.Grow(out, len(text)-done+2), text[done:i]...), i+1
-		if j := slices.IndexFunc(codes, func(c code) bool { return c.offset == i }); j >= 0 && s.accepts(codes[j].value) {
+		start := len(out)
+		if j := slices.IndexFunc(codes, func(c code) bool { return c.offset == start }); j >= 0 && s.accepts(codes[j].value) {
 			out = strconv.AppendInt(out, int64(codes[j].value), 10)
 		} else {
 			out = append(out, otherValue...)
 		}
+		moveCodes(codes, start, 1, len(out)-start)
 	}
 	if out == nil {
 		return text
