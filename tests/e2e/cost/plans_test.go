@@ -47,6 +47,9 @@ func planAtEachSize(f *fixture, c condition, r *report) {
 	}
 	f.exec("RESET random_page_cost; RESET seq_page_cost")
 	f.exec(f.analyze)
+	// The other sizes were measured without a vacuum, so their index-only scans read the table too. The
+	// number of pages that such a scan can skip now depends on the server's other transactions.
+	f.exec("SET enable_indexonlyscan = off")
 	expected := plan(large)
 	for size, actual := range bySize {
 		r.compare(f.t, fmt.Sprintf("%s@%d", c.name, size), expected, actual)
