@@ -120,7 +120,8 @@ type Finding struct {
 	Erased bool
 	// Paused reports whether the message's consumer or outbox topic is paused. Blocked reports whether
 	// the message waits for another message with its ordering key. Both are set only for an unclaimed
-	// message that is due and has no failed attempts.
+	// message that is due and has no failed attempts. The generated key of a paused backlog does not
+	// set Blocked.
 	Paused, Blocked bool
 }
 
@@ -232,7 +233,8 @@ func (f Finding) describe() string {
 // waits describes an unclaimed message that has no failed attempts.
 func (f Finding) waits(where string) string {
 	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.due())
-	if f.Blocked {
+	// A pause also stores messages under generated keys, which are not the reason for the wait.
+	if f.Blocked && !f.Paused {
 		text += "; it waits for an earlier message with the same ordering key"
 	}
 	return text
@@ -249,8 +251,11 @@ func (f Finding) due() string {
 // reason returns the last error, truncated to fit in a sentence.
 func (f Finding) reason() string {
 	const bound = 300
-	if f.LastError == "" {
+	switch f.LastError {
+	case "":
 		return "no error was recorded"
+	case "waits behind a failed message of its ordering key": // GiveUp stores it for paused messages too; see msgstate.NoError
+		return "given up before any attempt failed"
 	}
 	return Clean(f.LastError, bound)
 }

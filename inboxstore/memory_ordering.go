@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
@@ -106,10 +107,10 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	if row := o.dedup.rows[id]; row != nil && row.unhandled() {
 		key, seq := row.accepted.envelope.OrderingKey, row.accepted.seq
 		r := retries[key]
-		return key != "" && (accepted[key] < seq || r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due)))
+		return rowformat.CanBlock(key) && (accepted[key] < seq || r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due)))
 	}
 	r := o.records.retrying[id]
-	if r == nil || r.orderingKey == "" {
+	if r == nil || !rowformat.CanBlock(r.orderingKey) {
 		return false
 	}
 	head, exists := accepted[r.orderingKey]

@@ -31,8 +31,8 @@ type WaitingRow struct {
 	// Attempts is the number of failed deliveries.
 	Attempts int
 	// LastError is the error of the last failed delivery, and FailedAt is its time by the
-	// database's clock. If the message has not failed and only waits for an earlier message with
-	// its ordering key, LastError says so and FailedAt is zero.
+	// database's clock. If the message has not failed, FailedAt is zero. LastError then says that
+	// the message waits for its ordering key, or is empty if it has no key or is in a paused backlog.
 	LastError string
 	FailedAt  time.Time
 }
@@ -48,7 +48,10 @@ func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRo
 	list := func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
 		return s.operator.listWaiting(ctx, f, false)
 	}
-	return inGroup(ctx, filter, list, func(row WaitingRow) (int64, string) { return row.Seq, row.LastError })
+	return inGroup(ctx, filter, list, func(row WaitingRow) (int64, string) {
+		// A message that has not failed does not belong to the group of empty errors.
+		return row.Seq, cmp.Or(row.LastError, blockedErrorText)
+	})
 }
 
 // ReadWaiting returns the retrying message with row number seq, including its payload, or
@@ -93,7 +96,9 @@ func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 	}
 	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
 	e.Message = displayed(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
-	row.LastError = cmp.Or(row.LastError, blockedErrorText)
+	if rowformat.CanBlock(e.OrderingKey) {
+		row.LastError = cmp.Or(row.LastError, blockedErrorText)
+	}
 	e.DueAt, row.FailedAt = due.UTC(), failed.UTC()
 	return row, nil
 }

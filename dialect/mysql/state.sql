@@ -10,12 +10,13 @@ FROM outbox_messages AS e FORCE INDEX (outbox_messages_order)
 WHERE e.lane = o.lane ORDER BY e.lane, e.seq LIMIT 1
 
 -- Returns the sequence numbers of those unclaimed rows that wait for another row with their ordering
--- key. The rule for the consumer's other queue is that of the claim in stored.sql.
+-- key. The rule for the consumer's other queue is that of the claim in stored.sql. The generated key
+-- of a paused backlog does not count; see rowformat.BacklogKey.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: inbox_blocked
 SELECT o.seq FROM {seqs $1} {row inbox_stored}
-WHERE (
+WHERE LEFT(o.lane, 19) <> '(paused backlog of ' AND (
     (SELECT e.seq {inbox_head o.consumer}) < o.seq
     OR (SELECT CASE WHEN {is_retry_queue o.consumer}
                     THEN e.seq < o.seq AND (e.attempt > 0 OR e.due_at <= o.due_at)

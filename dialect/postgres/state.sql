@@ -12,12 +12,13 @@ WHERE e.state IN ('pending', 'leased') AND e.ordering_key >= o.ordering_key AND 
 ORDER BY e.ordering_key, e.seq LIMIT 1
 
 -- Returns the sequence numbers of those unclaimed rows that wait for another row with their ordering
--- key. The rule for the consumer's other queue is that of the claim in stored.sql.
+-- key. The rule for the consumer's other queue is that of the claim in stored.sql. The generated key
+-- of a paused backlog does not count; see rowformat.BacklogKey.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: inbox_blocked
 SELECT o.seq FROM inbox_stored AS o
-WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND (
+WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND left(o.ordering_key, 19) <> '(paused backlog of ' AND (
     (SELECT e.seq {inbox_head o.consumer}) < o.seq
     OR (SELECT CASE WHEN {is_retry_queue o.consumer}
                     THEN e.seq < o.seq AND (e.attempt > 0 OR e.due_at <= o.due_at)

@@ -12,12 +12,13 @@ WHERE {by_index e} AND e.ordering_key = o.ordering_key AND e.state IN ('pending'
 ORDER BY e.ordering_key, e.seq LIMIT 1
 
 -- Returns the sequence numbers of those unclaimed rows that wait for another row with their ordering
--- key. The rule for the consumer's other queue is that of the claim in stored.sql.
+-- key. The rule for the consumer's other queue is that of the claim in stored.sql. The generated key
+-- of a paused backlog does not count; see rowformat.BacklogKey.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
 -- name: inbox_blocked
 SELECT o.seq FROM inbox_stored AS o
-WHERE {listed ?1} AND (
+WHERE {listed ?1} AND substr(o.ordering_key, 1, 19) <> '(paused backlog of ' AND (
     (SELECT e.seq {inbox_head o.consumer}) < o.seq
     OR (SELECT CASE WHEN {is_retry_queue o.consumer}
                     THEN e.seq < o.seq AND (e.attempt > 0 OR e.due_at <= o.due_at)

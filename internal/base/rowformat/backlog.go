@@ -1,8 +1,11 @@
 package rowformat
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+)
 
-// BacklogKeyPrefix starts every result of [BacklogKey].
+// BacklogKeyPrefix starts every result of [BacklogKey]. The statement inbox_blocked repeats it.
 const BacklogKeyPrefix = "(paused backlog of "
 
 // BacklogKey returns the ordering key under which a pause stores the messages of a subscriber that
@@ -12,4 +15,10 @@ func BacklogKey(topic string) string {
 	const limit = 200 // every database can store the result
 	quoted := strconv.QuoteToASCII(topic)
 	return BacklogKeyPrefix + quoted[:min(len(quoted), limit)] + ")"
+}
+
+// CanBlock reports whether a message with this stored ordering key can be described as blocked. A
+// paused backlog only determines the order of delivery: a message that fails leaves it.
+func CanBlock(orderingKey string) bool {
+	return orderingKey != "" && !strings.HasPrefix(orderingKey, BacklogKeyPrefix)
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// NoError is the text that the inbox lists as the last error of a message that has never failed.
+// NoError is the text that stands in for the last error of a message that has never failed. GiveUp
+// stores it, and the inbox lists it for a waiting message with an ordering key.
 const NoError = "waits behind a failed message of its ordering key"
 
 // Of converts the state column of inbox_stored or outbox_messages.
