@@ -36,8 +36,8 @@ func TestE2_FilterOfASpaceIsNotIgnored(t *testing.T) {
 		}
 		assert.Len(t, b.numbers("state = 'dead'"), 2)
 
-		b.exec("INSERT INTO inbox_schema_attempts (box, name, message_id, tenant_id, attempt, error_text, failed_at) "+
-			"SELECT '"+b.name+"', topic, message_id, 'other', 1, last_error, finished_at FROM "+b.table)
+		b.exec("INSERT INTO inbox_schema_attempts (box, name, message_id, tenant_id, attempt, error_text, failed_at) " +
+			"SELECT '" + b.name + "', topic, message_id, 'other', 1, last_error, finished_at FROM " + b.table)
 		_, err := out.Erase(t.Context(), inbox.Erasure{Tenant: " "})
 		require.NoError(t, err)
 		var attempts int
