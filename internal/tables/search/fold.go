@@ -25,7 +25,7 @@ type folder struct {
 
 type foldedRune struct {
 	text   string
-	starts bool // the rune never combines with the previous one
+	starts bool // see startsCharacter
 }
 
 // fold returns the folded form of text, which is valid until the next call.
@@ -62,7 +62,7 @@ func (f *folder) fold(text []byte) []byte {
 // source returns the part of text that produced the bytes from start to end of its folded form.
 // It extends the part to whole characters.
 func (f *folder) source(text []byte, start, end int) (from, to int) {
-	for folded := 0; folded < end; {
+	for folded := 0; folded < end && to < len(text); {
 		n := min(plainLength(text[to:]), end-folded)
 		if folded <= start {
 			from = to + min(n, start-folded)
@@ -75,12 +75,20 @@ func (f *folder) source(text []byte, start, end int) (from, to int) {
 	return from, to
 }
 
-// character returns the folded form and the size of the first character of text.
+// character returns the folded form and the size of the first character of text, which is not empty.
+// It must divide text as fold does, so both rely only on [startsCharacter].
 func (f *folder) character(text []byte) (folded string, size int) {
-	if r, n := utf8.DecodeRune(text); r == utf8.RuneError {
-		return string(text[:n]), n
+	r, size := utf8.DecodeRune(text)
+	if r == utf8.RuneError {
+		return string(text[:size]), size
 	}
-	size = norm.NFKC.NextBoundary(text, true)
+	for size < len(text) {
+		next, n := utf8.DecodeRune(text[size:])
+		if next < utf8.RuneError && f.lookup(next).starts || next >= utf8.RuneError && startsCharacter(next) {
+			break
+		}
+		size += n
+	}
 	folded, found := f.characters[string(text[:size])]
 	if !found {
 		if f.characters == nil || len(f.characters) == maxCached {
@@ -99,10 +107,13 @@ func (f *folder) lookup(r rune) *foldedRune {
 	}
 	entry := &(*page)[r&0xff]
 	if entry.text == "" {
-		*entry = foldedRune{foldString(string(r)), norm.NFKC.PropertiesString(string(r)).BoundaryBefore()}
+		*entry = foldedRune{foldString(string(r)), startsCharacter(r)}
 	}
 	return entry
 }
+
+// startsCharacter reports whether r is not a mark or another part of the previous character.
+func startsCharacter(r rune) bool { return norm.NFKC.PropertiesString(string(r)).BoundaryBefore() }
 
 func foldString(text string) string {
 	return norm.NFKC.String(cases.Fold().String(norm.NFKD.String(text)))

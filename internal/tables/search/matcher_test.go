@@ -32,6 +32,7 @@ func TestE13_IgnoreCaseInPayloads(t *testing.T) {
 		{`{"name":"M\u00dcLLER"}`, `"Name": "müller`, `{⟦"name": "MÜLLER⟧"}`},
 		{"\xff\x00MÜLLER\xc3", "müller", "\xff\x00⟦MÜLLER⟧\xc3"},
 		{"cafe\u0301", "cafe", "⟦cafe⟧\u0301"}, // as in an exact search
+		{"ㅋㅋㅠㅠ ann@example.com", "ANN@example.com", "ㅋㅋㅠㅠ ⟦ann@example.com⟧"},
 		{"Müller", "muller", ""},
 		{"café", "CAFE", ""},
 		{"order  526", "order 526", ""},
@@ -62,8 +63,19 @@ func TestLocatePrefersAWholeWord(t *testing.T) {
 	}
 }
 
+// A match is located by adding the sizes of the folded characters before it.
+func TestLocateAfterAnyCharacter(t *testing.T) {
+	m := Query{Payload: "<X>", IgnoreCase: true}.Matcher()
+	for r := rune(0); r < 0x20000; r++ {
+		before := "a" + string(r) + "ㅋ" + string(r) + string(r)
+		if found := m.Locate([]byte(before + "<x>")); string(found.Before) != before || string(found.Text) != "<x>" {
+			t.Fatalf("%U: %q", r, found.Text)
+		}
+	}
+}
+
 func TestE13_IgnoreCaseOnlyAddsMatches(t *testing.T) {
-	parts := []string{"a", "S", " ", "ß", "İ", "ﬁ", "é", "\u0301", "\u0323", "\u0345", "ᄒ", "ᅡ", "ｶ", "ﾞ", "😀", "\u200d", "\ufffd", "\xff", "\xe2\x82", "\xf0"}
+	parts := []string{"a", "S", " ", "ß", "İ", "ﬁ", "é", "\u0301", "\u0323", "\u0345", "ᄒ", "ᅡ", "ㅋ", "ㅠ", "ｶ", "ﾞ", "😀", "\u200d", "\ufffd", "\xff", "\xe2\x82", "\xf0"}
 	random := rand.New(rand.NewPCG(1, 2))
 	text := func(parts []string, most int) string {
 		var b strings.Builder
