@@ -107,7 +107,7 @@ func sure(form url.Values) error {
 	}
 	many := n > typedAbove || form.Get("more") != ""
 	if typed := strings.NewReplacer(",", "", ".", "", " ", "", "+", "").Replace(form.Get("typed")); many && typed != strconv.Itoa(n) {
-		return fmt.Errorf("type the number of messages, %d, to confirm", n)
+		return errors.New("type the number of messages to confirm") // the page counts them again
 	}
 	return nil
 }

@@ -15,6 +15,9 @@ const (
 	countTime = 150 * time.Millisecond
 	// shown is the number of sample messages on the confirmation page.
 	shown = 5
+	// maxListed ends the listing of numbers, so that the form typically has less than the 1 MiB that
+	// many proxies allow.
+	maxListed = 500_000
 )
 
 // tally describes the messages that an order applies to.
@@ -26,8 +29,8 @@ type tally struct {
 	reused int
 	next   place // where counting stopped, if more messages may match
 
-	listed  numbers // the messages that the action may change; nil for a selection or a long dead list
-	partial bool    // listed omits the end of the list
+	listed numbers // see order.listed; nil for a selection
+	rest   place   // where listing stopped, if before the end
 }
 
 func (t *tally) add(rows []row) {
@@ -37,12 +40,15 @@ func (t *tally) add(rows []row) {
 
 // count describes the messages that o applies to now. It applies its own time limits.
 //
-// No column records when an unfinished message entered a list, so count lists their numbers.
-// A long dead list needs none, because [order.settled] excludes the messages that die later.
+// No column records when an unfinished message entered a list, so count lists their numbers beyond
+// the limits of counting. A dead list is ordered by that time, so its newest numbers suffice.
 func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, err error) {
 	if s == nil && !o.Dead() && len(o.Seqs) == 0 {
+		all.rest = o.countFrom
 		err = c.listRest(ctx, o, o.source(nil), &all, all.add)
-		all.n = len(all.listed) // a scan can find a message twice
+		if all.n = len(all.listed); all.n == 0 { // a scan can find a message twice
+			all.next = all.rest
+		}
 		return all, err
 	}
 	counting, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
@@ -64,32 +70,28 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, e
 	if paused := s != nil && more && timedOut(counting, err); err != nil && !paused {
 		return all, err
 	}
-	if all.n == 0 || more && o.Dead() {
-		return all, nil
-	}
-	if all.listed = numbersOf(seqs); !more {
+	if all.listed, all.rest = numbersOf(seqs), all.next; all.n == 0 || !more || o.Dead() {
 		return all, nil
 	}
 	// The content of a number never changes, so the action can search the rest later.
 	return all, c.listRest(ctx, o, t, &all, func([]row) {})
 }
 
-// listRest adds the numbers that follow all.next in the list t to all.listed, and passes their rows to
-// the callback. It ignores the search.
+// listRest adds the numbers that follow all.rest in the list t to all.listed, and passes their rows to
+// the callback. It ignores the search. A timeout is an error only if there is no progress to report.
 func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each func([]row)) error {
 	ctx, cancel := context.WithTimeout(ctx, max(changeTime, c.cfg.Timeout))
 	defer cancel()
 	f, seqs := o.settled(), []int64(all.listed)
-	f.after = all.next
+	f.after = all.rest
 	err := c.walk(ctx, o.box, t, f, nil, func(found []row, end place) (bool, error) {
 		rows := o.taken(found)
 		each(rows)
-		seqs = appendNumbers(seqs, rows)
-		all.partial = end != place{} || len(seqs) > maxNumbers
-		return len(seqs) < maxNumbers, nil
+		seqs, all.rest = appendNumbers(seqs, rows), end
+		return len(seqs) < maxListed, nil
 	})
-	if all.listed = numbersOf(seqs); len(seqs) > 0 && timedOut(ctx, err) {
-		all.partial, err = true, nil
+	if all.listed = numbersOf(seqs); timedOut(ctx, err) && (len(seqs) > 0 || all.rest != f.after) {
+		return nil
 	}
 	return err
 }
@@ -136,7 +138,7 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	answerLater(w)
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
-	o.listed = nil // a rejected confirmation is counted again
+	o.listed, o.rest = nil, place{} // a rejected confirmation is counted again
 	var err error
 	if o.Last == 0 && len(o.Seqs) == 0 {
 		o.Last, err = o.box.last(ctx)
@@ -150,7 +152,6 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		c.failed(ctx, w, r, a, err)
 		return
 	}
-	o.listed = all.listed
 	ctx, cancel = context.WithTimeout(r.Context(), c.cfg.Timeout) // counting may have used the whole timeout
 	defer cancel()
 	t, _ := tabOf(o.box, o.state)
@@ -160,8 +161,14 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		return
 	}
 	more := all.next != place{}
-	if more && all.n == 0 { // only a search stops before its first match
+	switch {
+	case all.n == 0 && more:
 		o.countFrom, o.reusedEarlier = all.next, all.reused
+	case all.n == 0:
+	case len(o.Seqs) == 0:
+		o.listed, o.rest = all.listed, all.rest
+	case all.n == len(all.first): // omit the selected messages that the page does not count
+		o.Seqs = appendNumbers(nil, all.first)
 	}
 	var previews map[int64]preview
 	if s != nil { // show why the messages match
@@ -178,7 +185,7 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	}
 	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order": o, "Count": all.n, "More": more, "First": all.first, "Typed": o.Loses && (all.n > typedAbove || more), "Fault": fault, "Tab": t,
-		"Cut": cut && len(o.Seqs) == 0, "Partial": all.partial, "Listed": len(o.listed),
+		"Cut": cut && len(o.Seqs) == 0, "Listed": len(o.listed),
 		"Unchanged": none.Unchanged, "Reused": all.reused, "Previews": previews, "Search": s, "Reached": t.reached(all.next),
 		// If the page shows every match, the action takes their numbers instead of searching again.
 		"ByNumber": s != nil && len(o.Seqs) == 0 && !more && all.n == len(all.first),

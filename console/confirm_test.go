@@ -129,25 +129,70 @@ func TestE2_UnfinishedSearchExcludesLaterFailures(t *testing.T) {
 	})
 }
 
-func TestE2_ActionCoversOnlyTheListedPartOfALongList(t *testing.T) {
+func TestE2_LongListIsConfirmedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		outlastSampler(t)
 		var slow atomic.Bool
 		b := slowly(t, func(query string) time.Duration {
 			if slow.Load() && strings.Contains(query, "looked AS MATERIALIZED") {
-				return 10 * time.Second
+				return 10 * time.Second // a confirmation lists 51 rows
 			}
 			return 0
 		})
-		b.fill(t, 80, "INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at) SELECT 'orders', 'm-' || i, '', '{}', "+b.inSeconds("3600"))
-		const confirm = "confirm?box=outbox&action=retry&state=scheduled&all=1"
-		slow.Store(true)
-		page := b.get(t, confirm, http.StatusOK)
-		slow.Store(false)
-		require.Contains(t, page, "covers only 51 of its messages")
-		require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "<strong>51</strong> of <strong>51</strong>")
-		require.Contains(t, b.get(t, confirm, http.StatusOK), "<strong>29</strong> messages")
+		b.fill(t, 140, "INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at) "+
+			"SELECT iif(i <= 3 OR i > 138, 'mail', 'other'), 'm-' || i, '', '{}', "+b.inSeconds("3600"))
+		confirm := func(path string) string {
+			defer slow.Store(false)
+			slow.Store(true)
+			return b.get(t, path, http.StatusOK)
+		}
+		page := confirm("confirm?box=outbox&action=retry&state=scheduled&topic=mail&all=1")
+		require.Contains(t, page, "covers only 3 of its messages")
+		page = b.post(t, "change", http.StatusOK, fields(page)...)
+		require.Contains(t, page, "<strong>3</strong> of <strong>3</strong>")
+
+		page = confirm(linkTo(page, "Confirm the rest …"))
+		require.Empty(t, fields(page))
+		page = b.post(t, "change", http.StatusOK, fields(confirm(linkTo(page, "Continue searching")))...)
+		require.Contains(t, page, "<strong>2</strong> of <strong>2</strong>")
+		require.Empty(t, linkTo(page, "Confirm the rest …"))
 	})
+}
+
+// A death that commits after the confirmation can be dated before it.
+func TestE2_UnfinishedCountExcludesALateCommit(t *testing.T) {
+	for _, action := range []string{"discard", "replay"} {
+		synctest.Test(t, func(t *testing.T) {
+			b := slowly(t, func(query string) time.Duration {
+				if strings.Contains(query, "looked AS MATERIALIZED") {
+					return 300 * time.Millisecond
+				}
+				return 0
+			})
+			b.fill(t, 70, "INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, last_error, finished_at) "+
+				"SELECT 'billing', 'orders', 'm-' || i, '', '{}', 'dead', 'failed', "+b.inSeconds("-3600 - i / 40"))
+			_, err := b.db.Exec("UPDATE inbox_stored SET state = 'accepted', finished_at = NULL WHERE seq = 60")
+			require.NoError(t, err)
+			page := b.get(t, "confirm?box=inbox&all=1&action="+action, http.StatusOK)
+			require.Contains(t, page, "<strong>51&#43;</strong>")
+			_, err = b.db.Exec("UPDATE inbox_stored SET state = 'dead', finished_at = " + b.inSeconds("-60") + " WHERE seq = 60")
+			require.NoError(t, err)
+			b.post(t, "change", http.StatusOK, append(fields(page), "typed", "51")...)
+			require.Equal(t, []string{"m-60"}, b.dead(t), action)
+		})
+	}
+}
+
+func TestE2_SelectionExcludesAMessageThatWasNotCounted(t *testing.T) {
+	b := onSQLite(t)
+	b.die(t, "billing", "dead", "no rate")
+	b.postpone(t, "later", time.Hour)
+	page := b.get(t, "confirm?box=inbox&action=discard&seq=1&seq=2", http.StatusOK)
+	require.Contains(t, page, "Discard <strong>1</strong> message")
+	_, err := b.inbox.GiveUp(t.Context(), 2)
+	require.NoError(t, err)
+	b.post(t, "change", http.StatusOK, fields(page)...)
+	require.Equal(t, []string{"later"}, b.dead(t))
 }
 
 func TestE2_ContinuedRetrySkipsAMessageThatFailedAgain(t *testing.T) {

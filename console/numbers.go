@@ -7,18 +7,13 @@ import (
 	"slices"
 )
 
-// maxNumbers limits a set, so that its form field typically has less than the 1 MiB that many proxies
-// allow, and always fits in maxForm.
-const maxNumbers = 500_000
-
 // numbers is a set of message numbers, in ascending order.
 type numbers []int64
 
-// numbersOf returns the lowest maxNumbers of seqs, which it modifies.
+// numbersOf returns the set of seqs, which it modifies.
 func numbersOf(seqs []int64) numbers {
 	slices.Sort(seqs)
-	seqs = slices.Compact(seqs)
-	return seqs[:min(len(seqs), maxNumbers)]
+	return slices.Compact(seqs)
 }
 
 func (n numbers) has(seq int64) bool {
@@ -44,7 +39,7 @@ func parseNumbers(text string) (n numbers, _ error) {
 	}
 	for seq := int64(0); len(data) > 0; {
 		difference, size := binary.Uvarint(data)
-		if difference == 0 || difference > uint64(math.MaxInt64-seq) || len(n) == maxNumbers {
+		if difference == 0 || difference > uint64(math.MaxInt64-seq) {
 			return nil, errForm
 		}
 		seq += int64(difference)

@@ -22,12 +22,16 @@ type order struct {
 	Seqs    []int64   // the selected messages; if empty, all that match the filter
 	At      time.Time // when confirmation was requested; messages that die later are excluded
 	Last    int64     // the highest message number at that time, or 0 if unknown
-	listed  numbers   // if set, the messages that were in the list at that time
 	Asked   int       // messages attempted so far, across continued requests
 	Ended   int
 	Skipped int // "reused-" rows skipped so far
 
-	// A confirmation page can take several requests to find the first match of a search.
+	// listed, if set, holds the messages that were in the list when the confirmation page was loaded.
+	// rest is the cursor at which that page stopped listing them, if it did not reach the end.
+	listed numbers
+	rest   place
+
+	// A confirmation page can take several requests to find its first match.
 	countFrom     place // no message before this cursor counts
 	reusedEarlier int   // the matching "reused-" rows before countFrom
 }
@@ -61,6 +65,11 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	}
 	if from := v.Get("count-from"); from != "" {
 		if o.countFrom, err = parsePlace(from); err != nil {
+			return o, errForm
+		}
+	}
+	if rest := v.Get("rest"); rest != "" {
+		if o.rest, err = parsePlace(rest); err != nil {
 			return o, errForm
 		}
 	}
@@ -109,6 +118,9 @@ func (o order) Form() url.Values {
 	if o.listed != nil {
 		v.Set("listed", o.listed.String())
 	}
+	if o.rest != (place{}) {
+		v.Set("rest", o.rest.String())
+	}
 	if len(o.Seqs) == 0 {
 		v.Set(o.filter.All(), "1")
 	}
@@ -120,6 +132,15 @@ func (o order) Form() url.Values {
 
 // Query returns the order as a query string.
 func (o order) Query() template.URL { return template.URL(o.Form().Encode()) }
+
+// Rest returns the query string of a new confirmation for the part of the list that o does not cover.
+// It returns "" if o covers the whole list.
+func (o order) Rest() template.URL {
+	if o.rest == (place{}) || o.Dead() {
+		return ""
+	}
+	return o.filter.Query("box", o.box.name, "action", o.Name, o.filter.All(), "1", "count-from", o.rest.String())
+}
 
 // allows reports whether the user has the permissions for the action and for its filter.
 func (o order) allows(a Access) bool { return o.right(a) && o.filter.allows(a) }
@@ -164,12 +185,21 @@ func (o order) applicable(rows []row) []row {
 	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.applies(detail{row: r}) })
 }
 
-// taken removes the rows that the action does not apply to, and those that were not stored, or not
-// listed, when the confirmation page was loaded.
+// taken removes the rows that the action does not apply to, and those that were not confirmed.
 func (o order) taken(rows []row) []row {
-	return slices.DeleteFunc(rows, func(r row) bool {
-		return !o.takes(r) || o.Last > 0 && r.Seq > o.Last || o.listed != nil && !o.listed.has(r.Seq)
-	})
+	return slices.DeleteFunc(rows, func(r row) bool { return !o.takes(r) || !o.confirmed(r) })
+}
+
+// confirmed reports whether r was in the list when the confirmation page was loaded.
+func (o order) confirmed(r row) bool {
+	switch {
+	case o.Last > 0 && r.Seq > o.Last:
+		return false
+	case o.listed == nil || o.listed.has(r.Seq):
+		return true
+	}
+	// The dead list starts with the newest message, so the unlisted part has only earlier deaths.
+	return o.Dead() && o.rest != place{} && cmp.Or(r.At.Compare(o.rest.at), cmp.Compare(r.Seq, o.rest.seq)) < 0
 }
 
 // settled returns the filter for an action on all matching messages. For dead messages, it adds the

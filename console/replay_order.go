@@ -16,7 +16,7 @@ const byNumber = 1
 // source returns the list that an action on all matching messages scans. A replayed message goes to the
 // end of its ordering key, so a replay cannot use the dead list, which starts with the newest message.
 // The retrying list is ordered by the last failure, so it would miss the messages that fail again meanwhile.
-// A search accepts that, because a scan by number can reach messages that first fail during the action.
+// A search and a time range accept that, because the scan by number cannot apply all of their filters.
 func (o order) source(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
 	scan := &numberScan{order: o, search: s}

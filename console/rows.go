@@ -72,7 +72,7 @@ func (t tab) Timed() string {
 
 // reached describes the position at which a scan of the list stopped.
 func (t tab) reached(end place) string {
-	if t.State == anyState {
+	if t.State == anyState || end.at.Equal(latest) { // a scan by number
 		return fmt.Sprintf("message %d", end.seq)
 	}
 	return "messages dated " + utc(end.at)

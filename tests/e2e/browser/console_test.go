@@ -140,7 +140,7 @@ func TestE2_E3_OperatorAtNight(t *testing.T) {
 	p.clickAt(`//tr[contains(., "rate is missing")]//a[contains(., "Discard")]`)
 	p.do(chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "30"))
 	p.answer()
-	require.Contains(t, p.text(), "type the number of messages, ")
+	require.Contains(t, p.text(), "type the number of messages to confirm")
 	p.do(chromedp.SendKeys(chromedp.CSS("input[name=typed]"), ask[string](p, `document.querySelector("input[name=count]").value`)))
 	p.answer()
 	require.Contains(t, p.text(), "300 of 300 messages discarded.")

@@ -151,7 +151,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	case len(failing) > 0 || len(waiting) > 0 && waiting[0].Attempts > 0:
 		app.Notef("No dead messages match, but some messages are retrying. To list them, add --state retrying")
 	case len(waiting) > 0:
-		app.Notef("No dead messages match, but some messages are pending after a replay or are blocked by their ordering key. To list them, add --state waiting")
+		app.Notef("No dead messages match, but some messages are waiting after a replay, a pause or an earlier message with their ordering key. To list them, add --state waiting")
 	}
 	return err
 }

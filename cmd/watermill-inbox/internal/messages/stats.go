@@ -58,7 +58,7 @@ The headings are as follows. States that are joined with + are counted together.
   SCHEDULED        has a future due time, and has not failed
   RUNNING          being published or handled
   RETRYING         has failed and will be delivered again
-  BLOCKED          from a broker, and held back by a pause, or by an earlier message with its ordering key
+  BLOCKED          from a broker, and stored during a pause or behind an earlier message with its ordering key
   DEAD             has failed permanently or exhausted its attempts; see "failures"
   OLDEST AGE       how long the oldest unclaimed outbox message has been due
 
