@@ -85,9 +85,13 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 			did.next = place{}
 		}
 	}
+	reload := o.Back()
+	if len(did.ids) == 1 && !o.Loses {
+		reload = "find?" + query("id", did.ids[0])
+	}
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why, "Search": s, "Reached": did.next.seq,
-		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged),
+		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged), "Reload": reload,
 	})
 }
 

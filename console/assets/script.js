@@ -18,7 +18,9 @@ const bookmark = document.querySelector("a[rel=bookmark]");
 if (bookmark && !location.search) history.replaceState(null, "", bookmark.href + location.hash);
 
 // Replacing the history entry drops its form data, so a reload does not submit the form again.
-if (document.querySelector("[data-reload-as-get]")) history.replaceState(null, "", location.href);
+// The attribute's value, if any, is the page that a reload opens.
+const result = document.querySelector("[data-reload-as-get]");
+if (result) history.replaceState(null, "", result.dataset.reloadAsGet || location.href);
 
 // copy writes text to the clipboard, and reports whether it succeeded.
 async function copy(text) {

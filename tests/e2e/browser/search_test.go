@@ -40,3 +40,24 @@ func TestE2_FindAndRepairAnOrder(t *testing.T) {
 		require.Contains(t, p.text(), `"EUR"`)
 	}
 }
+
+// A reload that repeated "Retry now" would use up the message's attempts.
+func TestE2_ReloadDoesNotRepeatAnAction(t *testing.T) {
+	s := newSite(t)
+	for _, id := range []string{"replayed", "discarded"} {
+		require.NoError(t, s.inbox.Bury(t.Context(), inbox.Dead{Consumer: "reloading", Topic: "orders", MessageID: id, Error: "no rate"}))
+	}
+	p := start(t, s.url)
+	p.open("find?id=replayed")
+	p.click("Details")
+	p.click("Replay")
+	require.Contains(t, p.text(), "1 of 1 message replayed.")
+	p.leave(chromedp.Reload())
+	require.Contains(t, p.text(), "pending for consumer reloading")
+
+	p.open("confirm?box=inbox&action=discard&all=1&consumer=reloading")
+	p.answer()
+	require.Contains(t, p.text(), "1 of 1 message discarded.")
+	p.leave(chromedp.Reload())
+	require.Contains(t, p.text(), "No message matches.")
+}
