@@ -86,7 +86,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		}
 	}
 	reload := o.Back()
-	if len(did.ids) == 1 && !o.Loses {
+	if len(did.ids) == 1 && !o.Loses && did.next == (place{}) {
 		reload = "find?" + query("id", did.ids[0])
 	}
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{

@@ -211,6 +211,7 @@ func TestE2_ContinuedRetrySkipsAMessageThatFailedAgain(t *testing.T) {
 		slow.Store(true)
 		page = b.post(t, "change", http.StatusOK, fields(page)...)
 		require.Contains(t, page, "<button>Continue")
+		require.Contains(t, page, `data-reload-as-get="./outbox?state=retrying"`)
 		_, err := b.db.Exec("UPDATE outbox_messages SET due_at = " + b.inSeconds("3600"))
 		require.NoError(t, err)
 		require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "<strong>60</strong> of <strong>60</strong>")
