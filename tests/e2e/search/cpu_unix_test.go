@@ -19,12 +19,13 @@ func cpuSeconds(t *testing.T) float64 {
 	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e9
 }
 
-// The test logs the CPU time of both kinds of search, and checks only their results.
+// The test logs the CPU time of both kinds of search, and checks only their results. The times are
+// meaningful only in a full run.
 func TestE13_CostOfIgnoringCase(t *testing.T) {
-	if !full() {
-		t.Skip("set WATERMILL_INBOX_FULL=1 to search 200,000 messages")
+	count, rounds := 20, 1
+	if full() {
+		count, rounds = 200_000, 5
 	}
-	const count, rounds = 200_000, 5
 	for _, engine := range []string{"sqlite", "postgres"} {
 		for _, payload := range []struct{ name, note string }{
 			{"ASCII", strings.Repeat("Leave it with Mr Smith. ", 40)},
