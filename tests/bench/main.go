@@ -131,24 +131,6 @@ func run(ctx context.Context, arguments []string, out, log io.Writer) (err error
 	return measureAll(ctx, o, servers, chosen, out, log)
 }
 
-// publishResults updates the table and draws its chart.
-func publishResults(o options) error {
-	if len(o.from) > 0 {
-		results, err := poolResults(o.from, cases(true))
-		if err != nil {
-			return err
-		}
-		if err := updateTable(o.table, results); err != nil || o.chart == "" {
-			return err
-		}
-	}
-	results, err := readTable(o.table)
-	if err != nil {
-		return err
-	}
-	return drawChart(o.chart, results)
-}
-
 func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, out, log io.Writer) error {
 	facts, err := gatherFacts(ctx, s, o)
 	if err != nil {
