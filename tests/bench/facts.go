@@ -12,12 +12,29 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// facts describe the hardware, versions and settings of a run, which are needed to interpret its figures.
+// facts describe the commit, hardware, versions and settings of a run, which are needed to interpret its figures.
 type facts []fact
 
 type fact struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
+}
+
+// Names of the facts that -table interprets.
+const (
+	factCommit = "commit"
+	factKafka  = "Kafka"
+	factRounds = "rounds"
+)
+
+// value returns the named fact, or "" if it is missing.
+func (f facts) value(name string) string {
+	for _, fact := range f {
+		if fact.Name == name {
+			return fact.Value
+		}
+	}
+	return ""
 }
 
 // gatherFacts collects the facts of a run. It rejects a database that does not flush commits to disk, which would
@@ -46,16 +63,31 @@ func gatherFacts(ctx context.Context, s servers, o options) (facts, error) {
 		return nil, err
 	}
 	defer func() { _ = broker.Close() }()
+	scale := fmt.Sprint(o.scale)
+	if o.short {
+		scale = "short mode"
+	}
 	return facts{
+		{factCommit, programCommit(ctx)},
 		{"machine", fmt.Sprintf("%d cores (%s), shared by the client and the servers; %s/%s", runtime.NumCPU(), processor(), runtime.GOOS, runtime.GOARCH)},
 		{"Postgres", fmt.Sprintf("%s; fsync, synchronous_commit and full_page_writes on; shared_buffers %s, max_wal_size %s",
 			postgres["server_version"], postgres["shared_buffers"], postgres["max_wal_size"])},
 		{"MariaDB", fmt.Sprintf("%s; innodb_flush_log_at_trx_commit 1, innodb_doublewrite %s, log_bin %s; innodb_buffer_pool_size %s, innodb_log_file_size %s",
 			maria["version"], maria["innodb_doublewrite"], maria["log_bin"], maria["innodb_buffer_pool_size"], maria["innodb_log_file_size"])},
 		{"RabbitMQ", fmt.Sprintf("%v; durable classic queues, persistent messages", broker.Properties["version"])},
+		{factKafka, kafkaKind()},
 		{"client", runtime.Version() + versions()},
-		{"rounds", fmt.Sprintf("%d after one to warm up, sides in random order (seed %d), scale %g; ratios are taken within rounds: median and quartiles", o.rounds, o.seed, o.scale)},
+		{"scale", scale},
+		{factRounds, fmt.Sprintf("%d after one to warm up, sides in random order (seed %d); ratios are taken within rounds: median and quartiles", o.rounds, o.seed)},
 	}, nil
+}
+
+// kafkaKind describes the broker of the K cases. Kafka's protocol does not report the broker's release.
+func kafkaKind() string {
+	if os.Getenv("WATERMILL_INBOX_KAFKA_BROKERS") != "" {
+		return "a real cluster"
+	}
+	return "kfake, in the client's process"
 }
 
 // show returns the values of the named server settings.

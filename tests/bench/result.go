@@ -18,6 +18,14 @@ type result struct {
 	Against []comparison         `json:"against,omitempty"`
 }
 
+func (r result) rounds() int {
+	rounds := 0
+	for _, values := range r.Samples {
+		rounds = max(rounds, len(values))
+	}
+	return rounds
+}
+
 // lineResult is one row of the table.
 type lineResult struct {
 	ID       string    `json:"id"`
@@ -49,10 +57,7 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 		r.Error = err.Error()
 		return r
 	}
-	rounds := 0
-	for _, values := range samples {
-		rounds = max(rounds, len(values))
-	}
+	rounds := r.rounds()
 	for _, l := range b.lines {
 		ours, base := samples[l.ours], samples[l.baseline]
 		if strings.HasSuffix(l.ours, serverCPU) && min(len(ours), len(base)) < rounds {
@@ -114,25 +119,31 @@ func quantile(sorted []float64, q float64) float64 {
 	return sorted[low] + (at-float64(low))*(sorted[low+1]-sorted[low])
 }
 
-func readJSON(path string) ([]result, error) {
+// savedRun is the file that -json writes.
+type savedRun struct {
+	Facts   facts    `json:"facts"`
+	Results []result `json:"results"`
+}
+
+func readRun(path string) (savedRun, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, err
+		return savedRun{}, err
 	}
-	var run struct {
-		Results []result `json:"results"`
+	var saved savedRun
+	if err := json.Unmarshal(text, &saved); err != nil {
+		return savedRun{}, fmt.Errorf("%s: %w", path, err)
 	}
-	if err := json.Unmarshal(text, &run); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return run.Results, nil
+	return saved, nil
+}
+
+func readJSON(path string) ([]result, error) {
+	saved, err := readRun(path)
+	return saved.Results, err
 }
 
 func writeJSON(path string, f facts, results []result) error {
-	text, err := json.MarshalIndent(struct {
-		Facts   facts    `json:"facts"`
-		Results []result `json:"results"`
-	}{f, results}, "", "  ")
+	text, err := json.MarshalIndent(savedRun{f, results}, "", "  ")
 	if err != nil {
 		return err
 	}
