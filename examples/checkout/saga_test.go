@@ -178,7 +178,7 @@ func TestDuplicatesChangeNothing(t *testing.T) {
 		require.NotEmpty(t, published, topic)
 		for _, msg := range published {
 			// The inbox skips the first copy. The second has a new ID, so it reaches the handler.
-			require.NoError(t, f.Deliver(topic, msg, message.NewMessage(watermill.NewUUID(), msg.Payload)))
+			require.NoError(t, f.Deliver(topic, msg, message.NewMessage(watermill.NewULID(), msg.Payload)))
 		}
 	}
 	f.expect("paid", confirmed, chargedOnce, 1)

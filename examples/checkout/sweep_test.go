@@ -71,7 +71,7 @@ func (f *fixture) disturb(random *rand.Rand, id string) {
 		topic := pick(random, topics...)
 		if published := f.Published(topic); len(published) > 0 {
 			msg := pick(random, published...)
-			msg.UUID = pick(random, msg.UUID, watermill.NewUUID())
+			msg.UUID = pick(random, msg.UUID, watermill.NewULID())
 			err = f.Deliver(topic, msg)
 		}
 	default:

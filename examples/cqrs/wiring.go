@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 
+	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/components/cqrs"
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -14,8 +15,8 @@ import (
 const eventsTopic = "events"
 
 // marshaler omits the package from type names. Command names are used as topics, and some brokers
-// do not allow a dot in a topic name.
-var marshaler = cqrs.JSONMarshaler{GenerateName: cqrs.StructName}
+// do not allow a dot in a topic name. Time-ordered IDs are cheaper to index than the default random UUIDs.
+var marshaler = cqrs.JSONMarshaler{GenerateName: cqrs.StructName, NewUUID: watermill.NewULID}
 
 type buses struct {
 	commands *cqrs.CommandBus

@@ -109,5 +109,5 @@ func event(payload any) (*message.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	return message.NewMessage(watermill.NewUUID(), text), nil
+	return message.NewMessage(watermill.NewULID(), text), nil
 }
