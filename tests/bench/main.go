@@ -5,6 +5,8 @@
 //	go run ./tests/bench [-run REGEXP] [-rounds 7] [-scale 1] [-json FILE] [-chart FILE.svg]
 //	go run ./tests/bench -against PROGRAM [-turn 2] [-run REGEXP] [-rounds 7] [-scale 1] [-json FILE]
 //	go run ./tests/bench -table FILE.md [-from FILE.json] [-chart FILE.svg]
+//	go run ./tests/bench -sustained 8m [-run REGEXP] [-rate N] [-json FILE] [-chart FILE.svg]
+//	go run ./tests/bench -report -from FILE.json [-run REGEXP] [-chart FILE.svg]
 //
 // The sides of a case take turns within each round, in random order, and ratios are taken within rounds, so that
 // background load affects all sides. Every side checks its rows and messages at the end, so that a wrong result
@@ -52,6 +54,9 @@ type options struct {
 	from        []string
 	against     []string
 	turn        int
+	sustained   time.Duration
+	rate        int
+	report      bool
 }
 
 func parse(arguments []string, errors io.Writer) (options, error) {
@@ -65,9 +70,9 @@ func parse(arguments []string, errors io.Writer) (options, error) {
 	flags.BoolVar(&o.full, "full", false, "add the tables of 10,000,000 rows (G1): minutes, and about 10 GB of disk")
 	flags.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "seed of the order in which sides take turns")
 	flags.StringVar(&o.json, "json", "", "write every measurement to this file")
-	flags.StringVar(&o.chart, "chart", "", "draw the ratios to this file (.svg or .png)")
+	flags.StringVar(&o.chart, "chart", "", "draw the chart to this file (.svg or .png)")
 	flags.StringVar(&o.table, "table", "", "measure nothing; update the table in this file (-from) or draw its chart (-chart)")
-	flags.Func("from", "replace the rows of -table with those in this `file` of -json; repeat it to pool runs", func(path string) error {
+	flags.Func("from", "read the results for -table or -report from this `file` of -json; repeat it to combine runs", func(path string) error {
 		o.from = append(o.from, path)
 		return nil
 	})
@@ -76,6 +81,9 @@ func parse(arguments []string, errors io.Writer) (options, error) {
 		return nil
 	})
 	flags.IntVar(&o.turn, "turn", 2, "rounds per turn with -against; each turn has its own warm-up round")
+	flags.DurationVar(&o.sustained, "sustained", 0, "run the sustained scenario instead of the cases, for this `duration` per side; -run selects sides")
+	flags.IntVar(&o.rate, "rate", 0, "messages per second with -sustained (default half of the measured maximum)")
+	flags.BoolVar(&o.report, "report", false, "measure nothing; print the report of saved sustained runs (-from) and draw their chart (-chart)")
 	flags.BoolVar(&o.list, "list", false, "print the names of the cases and measure nothing")
 	if err := flags.Parse(arguments); err != nil {
 		return o, err
@@ -90,13 +98,13 @@ func parse(arguments []string, errors io.Writer) (options, error) {
 	if o.turn < 1 {
 		return o, fmt.Errorf("-turn is %d; use at least 1 round", o.turn)
 	}
-	if len(o.from) > 0 && o.table == "" {
-		return o, fmt.Errorf("-from %s needs -table, the file to update", o.from[0])
+	if len(o.from) > 0 && o.table == "" && !o.report {
+		return o, fmt.Errorf("-from %s needs -table, the file to update, or -report", o.from[0])
 	}
-	return o, nil
+	return o, validateSustained(o)
 }
 
-func run(ctx context.Context, arguments []string, out, log io.Writer) (err error) {
+func run(ctx context.Context, arguments []string, out, log io.Writer) error {
 	o, err := parse(arguments, log)
 	if errors.Is(err, flag.ErrHelp) {
 		return nil
@@ -106,6 +114,16 @@ func run(ctx context.Context, arguments []string, out, log io.Writer) (err error
 	}
 	if o.table != "" {
 		return publishResults(o)
+	}
+	if o.report {
+		results, err := loadSustained(o)
+		if err != nil {
+			return err
+		}
+		return presentSustained(out, o.chart, results)
+	}
+	if o.sustained > 0 {
+		return runSustained(ctx, o, out, log)
 	}
 	var chosen []benchmark
 	for _, b := range cases(o.full) {
@@ -122,13 +140,17 @@ func run(ctx context.Context, arguments []string, out, log io.Writer) (err error
 	if len(chosen) == 0 {
 		return fmt.Errorf("-run %q matches no case; -list prints their names", o.match)
 	}
+	return withServers(ctx, log, func(s servers) error { return measureAll(ctx, o, s, chosen, out, log) })
+}
+
+// withServers starts the servers that the environment does not name, and stops them after fn.
+func withServers(ctx context.Context, log io.Writer, fn func(servers) error) (err error) {
 	running, err := services.Start(ctx, services.Options{Only: []string{"postgres", "rabbitmq", "mariadb"}, Install: true, Log: log})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, running.Stop()) }()
-	servers := servers{running.Server("postgres").URL, running.Server("rabbitmq").URL, running.Server("mariadb").URL}
-	return measureAll(ctx, o, servers, chosen, out, log)
+	return fn(servers{running.Server("postgres").URL, running.Server("rabbitmq").URL, running.Server("mariadb").URL})
 }
 
 func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, out, log io.Writer) error {
