@@ -24,9 +24,6 @@ func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
 		t.Run(database.Name, func(t *testing.T) {
 			statement := map[string]string{"postgres": statements[0][1], "sqlite": statements[1][1]}[database.Name]
 			db := database.Open(t)
-			if database.Name == "postgres" {
-				statement = `DO $$ BEGIN IF to_regproc('gen_random_uuid') IS NULL THEN CREATE EXTENSION pgcrypto; END IF; END $$;` + statement
-			}
 			_, err := db.Exec(statement)
 			require.NoError(t, err)
 			broker := &fake.Publisher{}
