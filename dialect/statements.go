@@ -58,8 +58,12 @@ var known = map[string]contents{
 	},
 	"throttle.sql": {
 		mayLack:  true,
-		required: "installed lock leases tenants newest oldest heads lease rates save save_rates purge_rates",
-		optional: []string{"convert_times"}, // converts due times that another program wrote as text (SQLite)
+		required: "installed lock leases tenants|tenants_marked newest|newest_marked oldest|oldest_marked heads|heads_marked lease rates save save_rates purge_rates",
+		optional: []string{
+			"convert_times", // converts due times that another program wrote as text (SQLite)
+			"sorts_as_utf8", // without it, the marks of a search skip nothing (Postgres)
+			"leases_marked", // skips the ended leases that an old snapshot retains (Postgres)
+		},
 	},
 	"batch.sql": {
 		required: "begin_batch find_batch",

@@ -93,7 +93,7 @@ package dialect
 //		search.sql: inbox_contents, inbox_newest
 //		state.sql: inbox_blocked, inbox_originals, inbox_page, inbox_rows, inbox_unfinished
 //		stored.sql: append (mysql), append_binary (postgres, sqlite3), append_one_binary (postgres), before_claim_one (postgres), behind (postgres), claim_bounded (sqlite3, mysql), claim_bounded_indexed (sqlite3), claim_due_keys (postgres, mysql), claim_keyless (postgres), claim_keyless_one (postgres), claim_marked (postgres), claimable, find, ledger (sqlite3), reject, release, renew, reserve (postgres), stats, stats_indexed
-//		throttle.sql: convert_times (sqlite3), heads, installed (postgres, mysql), lease, leases, newest, oldest, tenants
+//		throttle.sql: convert_times (sqlite3), heads (sqlite3, mysql), heads_marked (postgres), installed (postgres, mysql), lease, leases, leases_marked (postgres), newest (sqlite3, mysql), newest_marked (postgres), oldest (sqlite3, mysql), oldest_marked (postgres), tenants (sqlite3, mysql), tenants_marked (postgres)
 //		throttle_operator.sql: available (postgres)
 //
 // inbox_failures: the number of failed deliveries of each message.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 )
 
 // This file connects a [storage.Gate] to a forwarder and to its queue.
@@ -34,11 +35,12 @@ func (r *run) awaitGate(ctx context.Context) {
 	}
 }
 
-func claimAtGate(ctx context.Context, request ClaimRequest, opts storage.Options) ([]Claimed, error) {
+func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, opts storage.Options) ([]Claimed, error) {
 	receipt := rand.Text()
 	read := map[int64]Claimed{} // can include the rows of a transaction that was rolled back
 	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
 		Owner: request.Owner, Receipt: receipt, Lease: request.Lease, Workers: request.Limit, Expired: opts.Expired,
+		Mark: func(now int64) (int64, bool) { return marks.NextAt(time.Now(), now) },
 		Read: func(scan func(...any) error) (int64, error) {
 			var row claimedRow
 			if err := scan(row.dest()...); err != nil {

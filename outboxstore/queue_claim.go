@@ -103,7 +103,7 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 
 func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter storage.TopicFilter, opts storage.Options) ([]Claimed, error) {
 	if opts.Gate != nil {
-		return claimAtGate(ctx, request, opts)
+		return claimAtGate(ctx, request, q.cursors.OfTopic(""), opts)
 	}
 	if opts.FormerFilter != nil {
 		q.cursors.Forget(*opts.FormerFilter, filter)

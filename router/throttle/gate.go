@@ -29,17 +29,23 @@ type gate struct {
 	logger watermill.LoggerAdapter
 	count  func(ctx context.Context, limit string)
 
-	slotWaiters *atomic.Int32 // shared by both gates; see shareSlots
+	marksTenants bool          // see sorts_as_utf8 in throttle.sql
+	slotWaiters  *atomic.Int32 // shared by both gates; see shareSlots
+
+	// These describe the previous claim; see [claim.leasesQuery].
+	startedAt int64   // of the consumer's row
+	countedAt int64   // the database's time, or 0 if the next claim must read all leases
+	counted   []int64 // the rows that were leased
 
 	// No limit depends on the remaining fields, so they may differ between replicas.
 	pace       storage.Pace
-	startedAt  int64                // of the consumer's row, after the previous claim
 	lastTenant string               // the retry queue's turn; the consumer's row has that of the main queue
 	recent     []string             // the tenants that started last, oldest first
 	keyCursors map[string]keyCursor // by tenant
 	logged     map[string]bool      // the tenants whose rule has failed since the last cleanup
 	productive bool                 // a message has started since a search last wrapped around
 	cleanAt    time.Time
+	marks      marks
 }
 
 const (
@@ -75,6 +81,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		step.Refills(g.queue, c.outcome.refill)
 	}
 	g.pace, g.startedAt = c.outcome.pace(c.lockedAt, time.Now()), c.row.startedAt
+	g.countedAt, g.counted = c.now, slices.Concat(c.running, c.leased)
 	g.shareSlots(c)
 	return c.leased, nil
 }
@@ -98,6 +105,12 @@ func (g *gate) shareSlots(c *claim) {
 
 // Pace implements [storage.Gate].
 func (g *gate) Pace() storage.Pace { return g.pace }
+
+// statement returns the variant of a statement that takes marks, if the dialect has it.
+func (g *gate) statement(name string) (_ string, marked bool) {
+	chosen := g.db.Choose(name+"_marked", name)
+	return chosen, chosen != name
+}
 
 func (g *gate) isMain() bool { return g.queue == g.cfg.Consumer }
 

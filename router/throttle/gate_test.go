@@ -59,9 +59,10 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 				tenants[seq] = tenant
 				return seq, err
 			}
+			full := func(int64) (int64, bool) { return 0, true }
 			for prompt := true; prompt; starts += "," {
 				require.Less(t, len(starts), 30, "the search does not slow down: %s", starts)
-				seqs, err := g.Claim(t.Context(), storage.GateClaim{Owner: "owner", Receipt: "token", Lease: time.Hour, Workers: c.workers, Read: read})
+				seqs, err := g.Claim(t.Context(), storage.GateClaim{Owner: "owner", Receipt: "token", Lease: time.Hour, Workers: c.workers, Read: read, Mark: full})
 				require.NoError(t, err)
 				for _, seq := range seqs {
 					starts += tenants[seq]

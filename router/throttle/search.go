@@ -5,8 +5,6 @@ import (
 	"context"
 	"math"
 	"slices"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // budget limits the work of a search. The next claim continues where it has stopped.
@@ -31,13 +29,23 @@ const (
 // tenant is a tenant during one claim.
 type tenant struct {
 	usage
-	name    string
-	listed  bool
-	passed  bool    // it has had its turn
-	waiting bool    // it has a valid rule, and may have a message that can start
-	read    bool    // rows is set
-	rows    []int64 // the rows that can start, oldest first
-	more    bool    // it may have other such rows
+	name      string
+	listed    bool
+	passed    bool    // it has had its turn
+	waiting   bool    // it has a valid rule, and may have a message that can start
+	read      bool    // rows is set
+	rows      []int64 // the rows that can start, oldest first
+	more      bool    // it may have other such rows
+	unchecked bool    // rows may lack spare rows; see oldest_marked
+	contended bool    // the claim has failed to lease a picked row
+}
+
+// lose undoes the pick of a row that could not be leased. The search then needs all spare rows.
+func (t *tenant) lose() {
+	t.add(-1)
+	if t.contended = true; t.unchecked {
+		t.read, t.rows = false, nil
+	}
 }
 
 // search finds and leases the messages of a claim. Tenants take turns in the order of their names, one
@@ -87,32 +95,19 @@ func (s *search) run(ctx context.Context) error {
 	return nil
 }
 
-// entry is a result row of the statements tenants and newest.
-type entry struct {
-	name  string
-	ready bool
-}
-
-func (s *search) entries(ctx context.Context, statement string, args ...any) ([]entry, error) {
-	return sqlrun.All(ctx, s.db, statement, slices.Concat([]any{s.queue, s.now}, args, []any{s.budget.tenants}), func(scan sqlrun.Scan) (e entry, err error) {
-		err = scan(&e.name, &e.ready)
-		return e, err
-	})
-}
-
 // listTenants sets next and shortcuts.
 func (s *search) listTenants(ctx context.Context) error {
-	first, err := s.entries(ctx, "tenants", "")
+	first, err := s.readTenants(ctx, "")
 	if err != nil || len(first) < s.budget.tenants {
 		s.listAll(first)
 		return err
 	}
-	newest, err := s.entries(ctx, "newest")
+	newest, err := s.readNewest(ctx)
 	if err != nil || len(newest) < s.budget.tenants { // these are all due rows
 		s.listAll(newest)
 		return err
 	}
-	page, err := s.entries(ctx, "tenants", *s.turn)
+	page, err := s.readTenants(ctx, *s.turn)
 	page = append(page, first...)[:s.budget.tenants]
 	if page[0].name == *s.turn {
 		page = page[1:]
@@ -126,7 +121,7 @@ func (s *search) listTenants(ctx context.Context) error {
 		}
 	}
 	for _, name := range s.recent {
-		s.shortcuts = s.add(s.shortcuts, entry{name, true})
+		s.shortcuts = s.add(s.shortcuts, entry{name: name, ready: true})
 	}
 	s.partial = true
 	return err
@@ -230,7 +225,7 @@ func (s *search) leasePicked(ctx context.Context) (all bool, err error) {
 			s.lastStarted = p.tenant.name
 			s.remember(p.tenant.name)
 		} else {
-			p.tenant.add(-1)
+			p.tenant.lose()
 			s.total.add(-1)
 		}
 	}

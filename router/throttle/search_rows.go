@@ -8,10 +8,64 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// entry is a result row of the statements tenants and newest.
+type entry struct {
+	name  string
+	ready bool
+	mark  mark
+}
+
+func (s *search) entries(ctx context.Context, statement string, marked bool, args ...any) ([]entry, error) {
+	return sqlrun.All(ctx, s.db, statement, append([]any{s.queue, s.now}, args...), func(scan sqlrun.Scan) (e entry, err error) {
+		columns := []any{&e.name, &e.ready}
+		if marked {
+			columns = append(columns, &e.mark.Due, &e.mark.Seq)
+		}
+		err = scan(columns...)
+		return e, err
+	})
+}
+
+// readTenants returns a page of the tenants with unclaimed rows, starting at the name from.
+func (s *search) readTenants(ctx context.Context, from string) ([]entry, error) {
+	statement, marked := s.statement("tenants")
+	if !marked {
+		return s.entries(ctx, statement, marked, from, s.budget.tenants)
+	}
+	page, err := s.entries(ctx, statement, marked, sqlrun.JSON(s.marks.from(from)), s.budget.tenants)
+	if err == nil && s.marksTenants {
+		s.marks.listed(from, page, len(page) < s.budget.tenants, s.now)
+		s.marks.separate(s.recent...)
+	}
+	return page, err
+}
+
+// readNewest returns the tenants of the rows that became due last.
+func (s *search) readNewest(ctx context.Context) ([]entry, error) {
+	statement, marked := s.statement("newest")
+	if !marked {
+		return s.entries(ctx, statement, marked, s.budget.tenants)
+	}
+	newest, err := s.entries(ctx, statement, marked, s.budget.tenants, s.marks.earliest())
+	if err == nil && s.marksTenants && len(newest) < s.budget.tenants {
+		s.marks.listedDue(newest, s.now)
+	}
+	return newest, err
+}
+
 // readRows finds the rows of a tenant that can start.
 func (s *search) readRows(ctx context.Context, t *tenant) error {
 	want, found := min(t.room(), s.room()), 0
-	err := s.db.Each(ctx, "oldest", []any{s.queue, s.now, t.name, want + spareRows}, func(scan sqlrun.Scan) error {
+	args, checked := []any{s.queue, s.now, t.name, want + spareRows}, want+spareRows
+	statement, marked := s.statement("oldest")
+	if marked {
+		if !t.contended {
+			checked = want + 1 // the extra row shows that the tenant still waits
+		}
+		from := s.marks.of(t.name)
+		args = append(args, from.Due, from.Seq, checked)
+	}
+	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
 		var ready bool
 		err := scan(&seq, &ready)
@@ -20,6 +74,7 @@ func (s *search) readRows(ctx context.Context, t *tenant) error {
 		}
 		return err
 	})
+	t.unchecked = checked <= len(t.rows) && len(t.rows) < found
 	if found == 0 {
 		s.forget(t.name)
 	}
@@ -67,7 +122,13 @@ func (s *search) readKeys(ctx context.Context, t *tenant) error {
 // readKeyPage also reads the rows without a key. found reports whether the page has an unblocked key.
 func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
 	keyless := 0
-	err = s.db.Each(ctx, "heads", []any{s.queue, s.now, t.name, s.budget.keys, page}, func(scan sqlrun.Scan) error {
+	args := []any{s.queue, s.now, t.name, s.budget.keys, page}
+	statement, marked := s.statement("heads")
+	if marked {
+		from := s.marks.of(t.name)
+		args = append(args, from.Due, from.Seq)
+	}
+	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
 		var ready bool
 		var key string

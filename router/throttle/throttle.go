@@ -109,6 +109,10 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	if err := s.checkTables(ctx); err != nil {
 		return nil, err
 	}
+	marksTenants, err := s.sortsAsUTF8(ctx)
+	if err != nil {
+		return nil, err
+	}
 	settings := router.Accepted
 	settings.Workers, settings.Batch, settings.BatchBytes = s.cfg.Workers, s.cfg.Workers, math.MaxInt64
 	search := defaultBudget
@@ -120,12 +124,24 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	return backend.Of(s.Subscriber.(*inboxstore.Subscriber)).SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, func(queue string) storage.Gate {
 		return &gate{
 			cfg: s.cfg, queue: queue, db: s.db, budget: search, logger: settings.Logger, count: count, slotWaiters: &slotWaiters,
-			keyCursors: map[string]keyCursor{}, logged: map[string]bool{},
+			marksTenants: marksTenants, keyCursors: map[string]keyCursor{}, logged: map[string]bool{},
 		}
 	})
 }
 
 const checkTimeout = 10 * time.Second
+
+func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
+	if !s.db.Has("sorts_as_utf8") {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if _, err := s.db.ReadRow(ctx, "sorts_as_utf8", nil, &sorts); err != nil {
+		return false, fmt.Errorf("throttle: check the database's encoding: %w", err)
+	}
+	return sorts, nil
+}
 
 func (s *subscriber) checkTables(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)

@@ -20,6 +20,10 @@ type GateClaim struct {
 	Lease          time.Duration
 	// Workers is the number of free workers, which limits the rows to deliver.
 	Workers int
+	// Mark moves the queue's mark to the database's time now. Call it before each search. from is the earliest due
+	// time of the rows that were added since the previous call. It is only a hint, so full periodically requests a search
+	// of all rows. Times are in microseconds.
+	Mark func(now int64) (from int64, full bool)
 	// Read decodes a leased row, which has the required columns of the statement claim_bounded.
 	Read func(scan func(dest ...any) error) (seq int64, err error)
 	// Expired is [Options.Expired]. The subscriber ends the leases of those rows without delivering them.

@@ -42,6 +42,23 @@ type Position struct {
 func (s *Scan) Next(now time.Time) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.next(now)
+}
+
+// NextAt is [Scan.Next] for a claim that tracks the rows that it leaves behind. It moves the mark to clock,
+// the database's time, and returns [Position.From] and [Position.Full].
+func (s *Scan) NextAt(now time.Time, clock int64) (from int64, full bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if clock < s.mark { // the clock has gone back
+		s.mark = 0
+	}
+	p := s.next(now)
+	s.mark = clock
+	return p.From, p.Full
+}
+
+func (s *Scan) next(now time.Time) Position {
 	periodic := now.Sub(s.full) >= FullEvery
 	p := Position{
 		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || periodic,

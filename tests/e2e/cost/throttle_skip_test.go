@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 // The scans that skip through an index list every tenant and ordering key once. The names descend in
@@ -52,8 +53,9 @@ func TestThrottledClaimsOmitNoTenantOrKey(t *testing.T) {
 
 func allTenants(ctx context.Context, db *sqlrun.Runner) (all []string) {
 	for from := ""; ; {
-		names := must(sqlrun.All(ctx, db, "tenants", []any{"tenants", time.Now().UnixMicro(), from, searched}, func(scan sqlrun.Scan) (name string, err error) {
-			err = scan(&name, new(bool))
+		statement, args, markColumns := harness.ThrottleSearch(db.Work().Dialect(), "tenants", "tenants", time.Now().UnixMicro(), from, searched)
+		names := must(sqlrun.All(ctx, db, statement, args, func(scan sqlrun.Scan) (name string, err error) {
+			err = scan(append([]any{&name, new(bool)}, markColumns...)...)
 			return name, err
 		}))
 		if len(names) < searched {
@@ -66,7 +68,8 @@ func allTenants(ctx context.Context, db *sqlrun.Runner) (all []string) {
 func allKeys(ctx context.Context, db *sqlrun.Runner) (all []string) {
 	for after, more := "", true; more; {
 		more = false
-		check(db.Each(ctx, "heads", []any{"keys", time.Now().UnixMicro(), "a", searched, after}, func(scan sqlrun.Scan) error {
+		statement, args, _ := harness.ThrottleSearch(db.Work().Dialect(), "heads", "keys", time.Now().UnixMicro(), "a", searched, after)
+		check(db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 			var ready bool
 			var key string
 			var position int

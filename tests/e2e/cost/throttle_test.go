@@ -14,6 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 var (
@@ -27,6 +28,9 @@ func init() {
 		var installed bool
 		if must(sqlrun.New(f.work, "throttle.sql").ReadRow(ctx, "installed", nil, &installed)); installed {
 			claimShortQueue(ctx, f)
+		}
+		if f.name == postgres.name {
+			must(sqlrun.New(f.work, "throttle.sql").ReadRow(ctx, "sorts_as_utf8", nil, new(bool)))
 		}
 	}})
 }
@@ -222,10 +226,11 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 		}
 		// search returns the first column of all results, and of those that can start.
 		search := func(statement string, args ...any) (all, ready []string) {
-			check(db.Each(ctx, statement, append([]any{consumer, now}, args...), func(scan sqlrun.Scan) error {
+			name, args, markColumns := harness.ThrottleSearch(f.dialect, statement, append([]any{consumer, now}, args...)...)
+			check(db.Each(ctx, name, args, func(scan sqlrun.Scan) error {
 				var value string
 				var canStart bool
-				columns := []any{&value, &canStart}
+				columns := append([]any{&value, &canStart}, markColumns...)
 				if statement == "heads" {
 					columns = append(columns, new(string), new(int))
 				}
@@ -259,6 +264,9 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 		seqs := "[" + strings.Join(oldest, ",") + "]"
 		equal(2, count("lease", consumer, now, seqs, "accepted", "test", "token", now-1))
 		equal(2, count("leases", consumer, now))
+		if db.Has("leases_marked") {
+			equal(2, count("leases_marked", consumer, now, seqs, now-2))
+		}
 		equal(2, count("lease", consumer, now, seqs, "leased", "test", "token", now+1))
 
 		var rates []map[string]any

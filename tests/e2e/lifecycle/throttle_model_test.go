@@ -22,6 +22,7 @@ type job struct {
 	failures        int           // runs that fail before a run succeeds
 	permanent       bool          // each failure makes the message dead
 	scheduled       bool          // not due within the sequence
+	backdated       bool          // due before the marks of earlier claims
 	intake          bool          // arrives from a broker, with an idempotency key
 	retry           bool          // failed once as a broker message, so it is in the retry queue; has no ordering key
 

@@ -65,6 +65,8 @@ func (j *job) envelope() inboxstore.Envelope {
 	e := outboxstore.Envelope{Tenant: j.tenant, OrderingKey: j.key, Message: message.NewMessage(j.id, []byte("{}"))}
 	if j.scheduled {
 		e.DueAt = later()
+	} else if j.backdated {
+		e.DueAt = time.Now().Add(-time.Hour)
 	}
 	return inboxstore.Envelope{Consumer: throttledConsumer, Envelope: e}
 }

@@ -121,6 +121,7 @@ func drawJobs(t *rapid.T, n int) (jobs []job) {
 			failures: pick(t, 0, 0, 0, 0, 0, 1, 1, 3), permanent: oneIn(t, 3), scheduled: oneIn(t, 10),
 		}
 		j.retry = j.key == "" && !j.scheduled && oneIn(t, 3)
+		j.backdated = oneIn(t, 4)
 		jobs = append(jobs, j)
 	}
 	return jobs

@@ -3,12 +3,14 @@ package statements
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/harness"
 )
 
 var bit = map[bool]string{false: "0", true: "1"}
@@ -18,6 +20,15 @@ func each(rows []row, text func(row) string) (list []string) {
 		list = append(list, text(r))
 	}
 	return list
+}
+
+// search is like run for a search of throttle.sql, without marks.
+func (tx transaction) search(statement string, columns int, args ...any) (result []string) {
+	statement, args, markColumns := harness.ThrottleSearch(tx.Dialect, statement, args...)
+	for _, r := range tx.query(tx.text(tx.t, "throttle."+statement), columns+len(markColumns), args...) {
+		result = append(result, strings.Join(r[:columns], ":"))
+	}
+	return result
 }
 
 func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
@@ -45,9 +56,10 @@ func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
 			check := func(name string, fn func(transaction)) { t.Run(name+" "+queue, func(t *testing.T) { d.try(t, fn) }) }
 
 			check("tenants", func(tx transaction) {
-				got := tx.query(d.text(tx.t, "throttle.tenants"), 2, queue, now, tenants[1], len(tenants)-2)
+				got := tx.search("tenants", 2, queue, now, tenants[1], len(tenants)-2)
 				require.Len(tx.t, got, len(tenants)-2)
-				for i, r := range got {
+				for i, text := range got {
+					r := strings.Split(text, ":")
 					require.Equal(tx.t, tenants[i+1], r[0])
 					// A tenant with many rows may count as ready without a check.
 					if want := slices.ContainsFunc(of(r[0], due), ready); want || len(of(r[0], waiting)) <= 16 {
@@ -56,11 +68,11 @@ func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
 				}
 			})
 			check("newest", func(tx transaction) {
-				requireSame(tx.t, each(due, func(r row) string { return r.tenant + ":" + bit[ready(r)] }), tx.run("throttle.newest", 2, queue, now, 1000))
+				requireSame(tx.t, each(due, func(r row) string { return r.tenant + ":" + bit[ready(r)] }), tx.search("newest", 2, queue, now, 1000))
 			})
 			check("oldest", func(tx transaction) {
 				want := each(of("t03", due), func(r row) string { return fmt.Sprint(r.seq, ":", bit[ready(r)]) })
-				require.Equal(tx.t, want, tx.run("throttle.oldest", 2, queue, now, "t03", 1000))
+				require.Equal(tx.t, want, tx.search("oldest", 2, queue, now, "t03", 1000))
 			})
 			check("heads", func(tx transaction) {
 				for _, tenant := range tenants {
@@ -73,7 +85,7 @@ func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
 						r, _ := head(rows, queue, key)
 						want = append(want, fmt.Sprint(r.seq, ":", bit[ready(r) && r.tenant == tenant], ":", key, ":", i+1))
 					}
-					requireSame(tx.t, want, tx.run("throttle.heads", 4, queue, now, tenant, 8, keys[0]), tenant)
+					requireSame(tx.t, want, tx.search("heads", 4, queue, now, tenant, 8, keys[0]), tenant)
 				}
 			})
 			check("leases", func(tx transaction) {
@@ -81,6 +93,12 @@ func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
 					return fmt.Sprint(r.seq, ":", r.tenant, ":owner:", bit[r.queue == queue && r.until < 0])
 				})
 				requireSame(tx.t, want, tx.run("throttle.leases", 4, queue, now))
+				if tx.text(tx.t, "throttle.leases_marked") != "" {
+					all := "[" + strings.Join(each(rows, func(r row) string { return fmt.Sprint(r.seq) }), ",") + "]"
+					requireSame(tx.t, want, tx.run("throttle.leases_marked", 4, queue, now, all, nil), "by number")
+					requireSame(tx.t, want, tx.run("throttle.leases_marked", 4, queue, now, "[]", 0), "by time")
+					requireSame(tx.t, want, tx.run("throttle.leases_marked", 4, queue, now, all, now), "by both")
+				}
 			})
 			// Another transaction may have changed a row since the search, so the statement checks it again.
 			for _, state := range []string{"accepted", "leased"} {

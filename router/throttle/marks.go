@@ -1,0 +1,123 @@
+package throttle
+
+import (
+	"cmp"
+	"slices"
+)
+
+// maxRanges limits the ranges in a statement's argument. It covers a page of tenants and the recent tenants.
+const maxRanges = 256
+
+// mark is a position in a tenant's rows. The zero value precedes all rows.
+type mark struct {
+	Due int64 `json:"due"`
+	Seq int64 `json:"seq"`
+}
+
+// tenantRange holds the marks of a tenant, and of the tenants between it and the next range.
+type tenantRange struct {
+	Tenant string `json:"tenant"`
+	mark
+	Others int64   `json:"others"`           // the due time of the other tenants' mark
+	Before *string `json:"before,omitempty"` // the tenant of the next range, in a statement's argument
+}
+
+// marks records where the unclaimed rows of each tenant begin, so that a search skips the index entries that an old
+// snapshot retains. The queue's mark alone cannot do that, because a throttle leaves due rows behind, and
+// each tenant advances at a different speed.
+//
+// The queue's mark rewinds these marks, and its full claims reset them; see storage.GateClaim. A wrong mark
+// therefore delays a row until the next full claim, but breaks neither a limit nor an ordering key.
+// The zero value skips nothing.
+type marks struct {
+	ranges []tenantRange // sorted by tenant; after rewind, the first is that of the tenant ""
+}
+
+// rewind makes the next searches include the rows that are due at or after due.
+func (m *marks) rewind(due int64) {
+	if m.ranges == nil {
+		m.ranges = []tenantRange{{}}
+	}
+	due = max(due, 0)
+	for i := range m.ranges {
+		r := &m.ranges[i]
+		if r.Others = min(r.Others, due); due <= r.Due {
+			r.mark = mark{Due: due}
+		}
+	}
+}
+
+// split makes a range begin at the tenant, and returns its index.
+func (m *marks) split(tenant string) int {
+	i, found := slices.BinarySearchFunc(m.ranges, tenant, func(r tenantRange, name string) int { return cmp.Compare(r.Tenant, name) })
+	if !found {
+		due := m.ranges[i-1].Others
+		m.ranges = slices.Insert(m.ranges, i, tenantRange{Tenant: tenant, mark: mark{Due: due}, Others: due})
+	}
+	return i
+}
+
+// separate gives each tenant a range, even if it has no rows. A search jumps to the mark of a range's first
+// tenant, but reads the index pages of its other tenants.
+func (m *marks) separate(tenants ...string) {
+	for _, tenant := range tenants {
+		m.split(tenant)
+	}
+}
+
+// of returns the mark of a tenant.
+func (m *marks) of(tenant string) mark {
+	i := m.split(tenant)
+	return m.ranges[i].mark
+}
+
+// earliest returns the earliest due time of all marks.
+func (m *marks) earliest() int64 {
+	due := m.ranges[0].Due
+	for _, r := range m.ranges {
+		due = min(due, r.Due, r.Others)
+	}
+	return due
+}
+
+// from returns ranges that cover the tenant and all later tenants.
+func (m *marks) from(tenant string) []tenantRange {
+	first := m.split(tenant)
+	end := min(first+maxRanges, len(m.ranges))
+	ranges := slices.Clone(m.ranges[first:end])
+	for i := 1; i < len(ranges); i++ {
+		ranges[i-1].Before = &ranges[i].Tenant
+	}
+	if end < len(m.ranges) {
+		ranges[len(ranges)-1].Others = 0
+	}
+	return ranges
+}
+
+// listed records the first rows of a page of tenants, which began at the name from. The tenants between them had no rows
+// at the time now. Neither had the tenants after the last page.
+func (m *marks) listed(from string, page []entry, isLast bool, now int64) {
+	first := m.split(from)
+	end := len(m.ranges)
+	if !isLast {
+		end = m.split(page[len(page)-1].name)
+	}
+	if first < end {
+		m.ranges = slices.Replace(m.ranges, first, end, tenantRange{Tenant: from, mark: mark{Due: now}, Others: now})
+	}
+	for _, e := range page {
+		i := m.split(e.name)
+		m.ranges[i].mark = e.mark
+	}
+}
+
+// listedDue records all rows that were due at the time now, newest first.
+func (m *marks) listedDue(rows []entry, now int64) {
+	for i := range m.ranges {
+		m.ranges[i].mark, m.ranges[i].Others = mark{Due: now}, now
+	}
+	for _, e := range rows {
+		i := m.split(e.name)
+		m.ranges[i].mark = mark{Due: e.mark.Due} // rows with equal due times have no order
+	}
+}

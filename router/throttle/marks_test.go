@@ -1,0 +1,246 @@
+package throttle
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	_ "github.com/lib/pq"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// markedDB is a PostgreSQL database that counts the buffers of its claims.
+type markedDB struct {
+	uow.Beginner
+	t       *testing.T
+	db      *sql.DB
+	buffers int
+}
+
+func newMarkedDB(t *testing.T) *markedDB {
+	db, err := sql.Open("postgres", servicetest.PostgresDSN(t))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
+	require.NoError(t, migrate.Throttle(t.Context(), db, dialect.Postgres))
+	return &markedDB{Beginner: uow.SQL(db), t: t, db: db}
+}
+
+type countedTx struct {
+	uow.Conn
+	buffers *int
+}
+
+func (d *markedDB) Begin(ctx context.Context, options sql.TxOptions) (uow.Conn, error) {
+	conn, err := d.Beginner.Begin(ctx, options)
+	if err != nil {
+		return nil, err
+	}
+	tx := countedTx{conn, &d.buffers}
+	return tx, tx.count(ctx, -1)
+}
+
+func (tx countedTx) Commit(ctx context.Context) error {
+	return errors.Join(tx.count(ctx, 1), tx.Conn.Commit(ctx))
+}
+
+// count adds or subtracts the session's counter, which can include earlier transactions.
+func (tx countedTx) count(ctx context.Context, sign int) error {
+	var n int
+	err := tx.Native().(*sql.Tx).QueryRowContext(ctx,
+		`SELECT sum(pg_stat_get_xact_blocks_fetched(oid)) FROM pg_class WHERE relname LIKE 'inbox_stored%'`).Scan(&n)
+	*tx.buffers += sign * n
+	return err
+}
+
+func (d *markedDB) exec(format string, args ...any) {
+	_, err := d.db.Exec(fmt.Sprintf(format, args...))
+	require.NoError(d.t, err)
+}
+
+// insert adds n rows. columns holds their tenant, ordering key and due time, as SQL expressions of the row's number i.
+func (d *markedDB) insert(consumer, id string, n int, columns string) {
+	d.exec(`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, tenant_id, ordering_key, due_at)
+		SELECT '%s', '', '%s' || i, '', '{}', %s FROM generate_series(1, %d) AS i`, consumer, id, columns, n)
+}
+
+func (d *markedDB) finish(condition string) {
+	d.exec(`UPDATE inbox_stored SET state = 'processed', finished_at = now(), receipt = NULL, lease_owner = NULL, lease_until = NULL
+		WHERE state = 'leased' AND %s`, condition)
+}
+
+// replica is a gate whose mark never expires. The mark 0 requests a full claim.
+type replica struct {
+	*gate
+	t     *testing.T
+	mark  int64
+	lease time.Duration
+}
+
+func (d *markedDB) replica(cfg Config, search budget) *replica {
+	return &replica{t: d.t, lease: time.Hour, gate: &gate{
+		cfg: cfg, queue: cfg.Consumer, db: sqlrun.New(uow.New(d, dialect.Postgres), "throttle.sql"), budget: search, marksTenants: true,
+		count: func(context.Context, string) {}, slotWaiters: new(atomic.Int32), keyCursors: map[string]keyCursor{},
+	}}
+}
+
+// start runs a claim, and returns the IDs of its messages.
+func (r *replica) start(workers int) (started []string) {
+	ids := map[int64]string{}
+	seqs, err := r.Claim(r.t.Context(), storage.GateClaim{
+		Owner: "owner", Receipt: "token", Lease: r.lease, Workers: workers,
+		Mark: func(now int64) (from int64, full bool) {
+			from, r.mark = r.mark, now
+			return from, from == 0
+		},
+		Read: func(scan func(...any) error) (seq int64, err error) {
+			id, x := "", new(any)
+			err = scan(x, &seq, x, &id, x, x, x, x, x, x, x, x, x, x, x, x)
+			ids[seq] = id
+			return seq, err
+		},
+	})
+	require.NoError(r.t, err)
+	for _, seq := range seqs {
+		started = append(started, ids[seq])
+	}
+	return started
+}
+
+// Two replicas take turns, after a short and after a long history of messages and claims.
+func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
+	const old, scheduled = "timestamptz '2020-01-01'", "now() + interval '1 day'"
+	rule := Rule{Running: 100, Starts: 100_000}
+	for name, c := range map[string]struct {
+		rows, waiting string // see insert
+		backlog       int
+	}{
+		"one due time":            {rows: "'a', NULL, " + old, backlog: 50},
+		"no backlog":              {rows: "'a', NULL, now()"},
+		"pages of tenants":        {rows: "'t' || i % 12, NULL, " + old, backlog: 60},
+		"ordering keys":           {rows: "'a', random(), " + old, backlog: 50},
+		"an older blocked tenant": {rows: "'b', NULL, now()", waiting: "'a', 'k', CASE i WHEN 1 THEN " + scheduled + " ELSE " + old + " END"},
+		"scheduled tenants":       {rows: "'z', NULL, now()", waiting: "'s' || i, NULL, " + scheduled},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := newMarkedDB(t)
+			backup, err := d.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
+			require.NoError(t, err)
+			defer func() { _ = backup.Rollback() }()
+			_, err = backup.Exec("SELECT 1")
+			require.NoError(t, err)
+
+			cost := func(consumer string, history int) (buffers int) {
+				cfg, search := Config{Consumer: consumer, Total: rule, PerTenant: func(string) Rule { return rule }}, budget{tenants: 8, keys: 8, misses: 8}
+				d.insert(consumer, "old", history, c.rows)
+				d.exec(`UPDATE inbox_stored SET state = 'leased', receipt = '', lease_owner = '', lease_until = now() WHERE consumer = '%s'`, consumer)
+				d.finish("true")
+				d.exec(`DO $$ DECLARE t tid; r tid; BEGIN
+					SET LOCAL enable_seqscan = off;
+					INSERT INTO inbox_stored_throttles VALUES ('%[1]s') RETURNING ctid INTO t;
+					INSERT INTO inbox_stored_rates VALUES ('%[1]s', 'a', 0, 0, 9e15) RETURNING ctid INTO r;
+					FOR i IN 1..%d LOOP
+						UPDATE inbox_stored_throttles SET used = 0 WHERE ctid = t RETURNING ctid INTO t;
+						UPDATE inbox_stored_rates SET used = 0 WHERE ctid = r RETURNING ctid INTO r;
+					END LOOP; END $$`, consumer, history)
+				d.insert(consumer, "backlog", c.backlog, c.rows)
+				if c.waiting != "" {
+					d.insert(consumer, "waiting", 20, c.waiting)
+				}
+				replicas := []*replica{d.replica(cfg, search), d.replica(cfg, search)}
+				for i := range 16 {
+					if c.backlog == 0 {
+						d.insert(consumer, fmt.Sprint("new", i), 1, c.rows)
+					}
+					d.buffers = 0
+					require.Len(t, replicas[i%2].start(1), 1)
+					if i <= 12 || d.buffers < buffers { // the first claims set the marks, and later claims can split a page
+						buffers = d.buffers
+					}
+					d.finish("true")
+				}
+				return buffers
+			}
+			short, long := cost("short", 600), cost("long", 6000)
+			t.Logf("buffers of a claim: %d, later %d", short, long)
+			require.Less(t, long, short+35)
+		})
+	}
+}
+
+// Two consumers get the same messages. One of them uses marks, and the other runs only full claims.
+func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
+	for seed, search := range []budget{defaultBudget, {tenants: 3, keys: 2, misses: 2}} {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			d, random := newMarkedDB(t), rand.New(rand.NewPCG(uint64(seed), 0))
+			var marked, full [2]*replica
+			for i, lease := range []time.Duration{time.Hour, 24 * time.Hour} {
+				cfg := Config{Consumer: "marked", Total: Rule{Running: 7}, PerTenant: func(string) Rule { return Rule{Running: 3} }}
+				marked[i] = d.replica(cfg, search)
+				cfg.Consumer = "full"
+				full[i] = d.replica(cfg, search)
+				marked[i].lease, full[i].marksTenants = lease, false
+			}
+			pick := func(values ...string) string { return values[random.IntN(len(values))] }
+			starts := 0
+			for step := range 200 {
+				switch i := random.IntN(2); pick("insert", "finish", "claim", "claim") {
+				case "insert":
+					due := pick("now()", "now()", "now()", "now() + interval '1 day'", "backdated")
+					if due == "backdated" {
+						due = fmt.Sprintf("to_timestamp(%d)", 1000-step)
+						marked[0].mark, marked[1].mark = int64(1000-step)*1e6, int64(1000-step)*1e6
+					}
+					columns := fmt.Sprintf("'%s', %s, %s", pick("", "a", "a ", "B", "c", "ü", "я"), pick("NULL", "NULL", fmt.Sprint(step/20)), due)
+					n := []int{1, 1, 1, 2, 3, 20}[random.IntN(6)]
+					d.insert("marked", fmt.Sprint(step, "-"), n, columns)
+					d.insert("full", fmt.Sprint(step, "-"), n, columns)
+				case "finish":
+					d.finish(pick("true", "true", "tenant_id < 'b'"))
+				case "claim":
+					full[i].mark = 0
+					want := full[i].start(4)
+					require.Equal(t, want, marked[i].start(4), "step %d", step)
+					starts += len(want)
+				}
+			}
+			require.Greater(t, starts, 50)
+		})
+	}
+}
+
+func TestB18_RowBeforeTheMarksIsFoundAndNotOvertaken(t *testing.T) {
+	d := newMarkedDB(t)
+	r := d.replica(Config{Consumer: "c"}, defaultBudget)
+	require.Empty(t, r.start(4))
+	d.insert("c", "late", 1, "'a', 'k', '-infinity'")
+	d.insert("c", "next", 1, "'a', 'k', now()")
+	require.Empty(t, r.start(4))
+	r.mark = 0
+	require.Equal(t, []string{"late1"}, r.start(4))
+}
+
+func TestB18_ClaimPassesLockedRowsWithOrderingKeys(t *testing.T) {
+	d := newMarkedDB(t)
+	d.insert("c", "m", 6, "'a', i, now()")
+	tx, err := d.db.Begin()
+	require.NoError(t, err)
+	defer func() { _ = tx.Rollback() }()
+	_, err = tx.Exec("SELECT FROM inbox_stored WHERE message_id < 'm5' FOR UPDATE")
+	require.NoError(t, err)
+	require.Equal(t, []string{"m5"}, d.replica(Config{Consumer: "c"}, defaultBudget).start(1))
+}

@@ -1,0 +1,29 @@
+package harness
+
+import (
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// ThrottleSearch adapts a search of throttle.sql to a dialect. On PostgreSQL, it adds marks that skip nothing.
+// markColumns are destinations for the additional result columns.
+func ThrottleSearch(d dialect.Dialect, statement string, args ...any) (name string, _, markColumns []any) {
+	if d.Name != dialect.Postgres.Name {
+		return statement, args, nil
+	}
+	args = slices.Clone(args)
+	switch statement {
+	case "tenants":
+		args[2] = sqlrun.JSON([]map[string]any{{"tenant": args[2], "due": 0, "seq": 0, "others": 0}})
+		markColumns = []any{new(int64), new(int64)}
+	case "newest":
+		args, markColumns = append(args, 0), []any{new(int64), new(int64)}
+	case "oldest":
+		args = append(args, 0, 0, args[3])
+	case "heads":
+		args = append(args, 0, 0)
+	}
+	return statement + "_marked", args, markColumns
+}
