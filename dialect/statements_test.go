@@ -35,7 +35,8 @@ func TestD4_BuiltInDialectsAreComplete(t *testing.T) {
 // statement that one built-in dialect omits is optional for all dialects.
 func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 	lacking := map[string]int{}
-	alternatives := strings.NewReplacer("claim_marked", "claim_bounded", "append_binary", "append") // a dialect needs one of each pair
+	alternatives := strings.NewReplacer("claim_marked", "claim_bounded", "append_binary", "append", // a dialect needs one of each pair
+		"tenants_marked", "tenants", "newest_marked", "newest", "oldest_marked", "oldest", "heads_marked", "heads")
 	for _, d := range builtIn {
 		for place := range statements(t, d) {
 			lacking[alternatives.Replace(place)]++
