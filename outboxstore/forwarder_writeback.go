@@ -3,6 +3,7 @@ package outboxstore
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -127,6 +128,9 @@ func (s *session) flush(ctx context.Context) error {
 			return
 		}
 		opts.EndedKeys = s.endedKeys(leases)
+		if op != "complete" {
+			opts.FirstDue, opts.FirstSeq = s.firstOf(leases)
+		}
 		_, err := fn(storage.WithOptions(ctx, opts))
 		var lost *LeaseLostError
 		if err != nil && !errors.As(err, &lost) {
@@ -153,6 +157,21 @@ func (s *session) flush(ctx context.Context) error {
 		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.unclaim) },
 		func() { s.out.unclaim = append(todo.unclaim, s.out.unclaim...) })
 	return errors.Join(errs...)
+}
+
+// firstOf returns [storage.Options.FirstDue] and FirstSeq.
+func (s *session) firstOf(leases []Lease) (due, seq int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	due, seq = math.MaxInt64, math.MaxInt64
+	for _, l := range leases {
+		it := s.held[l.Seq]
+		if it == nil {
+			return 0, 0
+		}
+		due, seq = min(due, max(0, it.claimed.Envelope.DueAt.UnixMicro())), min(seq, l.Seq)
+	}
+	return due, seq
 }
 
 // written stops tracking rows after their result was written to the table or their lease was lost.

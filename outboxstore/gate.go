@@ -38,9 +38,15 @@ func (r *run) awaitGate(ctx context.Context) {
 func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, opts storage.Options) ([]Claimed, error) {
 	receipt := rand.Text()
 	read := map[int64]Claimed{} // can include the rows of a transaction that was rolled back
+	var pos cursor.Position
+	var began time.Time
 	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
 		Owner: request.Owner, Receipt: receipt, Lease: request.Lease, Workers: request.Limit, Expired: opts.Expired,
-		Mark: func(now int64) (int64, bool) { return marks.NextAt(time.Now(), now) },
+		Mark: func(now int64) (int64, bool) {
+			began = time.Now()
+			pos = marks.NextAt(began, now)
+			return pos.From, pos.Full
+		},
 		Read: func(scan func(...any) error) (int64, error) {
 			var row claimedRow
 			if err := scan(row.dest()...); err != nil {
@@ -53,6 +59,7 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 	if err != nil {
 		return nil, wrap("claim", err)
 	}
+	marks.Finish(pos, time.Since(began), len(seqs) > 0, time.Now())
 	rows := make([]Claimed, len(seqs))
 	for i, seq := range seqs {
 		rows[i] = read[seq]

@@ -23,6 +23,7 @@ type claim struct {
 	scan  *cursor.Scan
 	pos   cursor.Position
 	rows  []Claimed
+	took  time.Duration // by the claim statements
 
 	byDueTime bool // the database can find ordering keys by due time
 	prepared  bool // the current transaction has the planner settings
@@ -47,7 +48,8 @@ func (c *claim) findsNothing(ctx context.Context) bool {
 }
 
 func (c *claim) run(ctx context.Context) error {
-	if !c.pos.Keyed && c.queue.sql.keyless.name != sqlrun.Skip {
+	// Until the first row arrives, polls keep the general statement prepared, in case that row has an ordering key.
+	if c.pos.Expected > 0 && !c.pos.Keyed && c.queue.sql.keyless.name != sqlrun.Skip {
 		if complete, err := c.claimKeyless(ctx); err != nil || complete {
 			return err
 		}
@@ -92,7 +94,7 @@ func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
 	}
 	rows, keyed := cursorRows(found.rows), found.stopped != ""
 	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
-		c.scan.ScannedAllKeys(rows, 0, time.Now())
+		c.scan.ScannedKeys(rows, "", "", 0, time.Now())
 	}
 	c.scan.SeenKeyless(rows, keyed)
 	return !keyed, nil
@@ -110,8 +112,8 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 		stopped = "" // on SQLite, such a claim has scanned every key
 	}
 	rows := cursorRows(found.rows)
-	if c.pos.KeysFrom == cursor.NoKeyMark && c.pos.AfterKey == "" && stopped == "" {
-		c.scan.ScannedAllKeys(rows, found.oldest.Int64, time.Now())
+	if c.pos.KeysFrom == cursor.NoKeyMark {
+		c.scan.ScannedKeys(rows, c.pos.AfterKey, stopped, found.oldest.Int64, time.Now())
 	}
 	c.scan.Seen(rows, stopped)
 	return stopped, nil
@@ -220,6 +222,7 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 	if c.queue.sql.marked {
 		dest = append(dest, &found.oldest)
 	}
+	began := time.Now()
 	err = c.queue.db.Each(ctx, statement.name, args, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
 			return err
@@ -233,6 +236,7 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 		}
 		return nil
 	})
+	c.took += time.Since(began)
 	return found, err
 }
 

@@ -75,12 +75,15 @@ func (s *Store) Release(ctx context.Context, releases []Release) (int, error) {
 }
 
 func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases []Release) (int, error) {
+	if len(releases) == 0 { // the inbox omits the messages whose retry it has stored
+		return 0, nil
+	}
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(opts)}
 	}
 	n, err := q.change(ctx, opts, leaseChange{op: "release", statement: "release"}, list, list)
-	q.cursors.Released(opts.Filter) // released rows may be due before the scan position
+	q.cursors.Released(opts.Filter, opts.FirstDue, opts.FirstSeq) // released rows may be due before the scan position
 	return n, err
 }
 

@@ -19,9 +19,13 @@ func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
 		scan.Finish(scan.Next(now), cursor.FilterResult{Clock: now.UnixMicro()}, now)
 	}
 
-	// Release rewinds the cursors even without leases, so the store needs no database.
-	_, err := store.Release(storage.WithOptions(t.Context(), storage.Options{Filter: orders}), nil)
+	_, err := store.Release(t.Context(), nil)
 	require.NoError(t, err)
+	require.False(t, store.ordering.cursors.OfFilter(orders).Next(now).Full, "after an empty release")
+
+	// A failed release may have committed, so it rewinds the cursors too.
+	_, err = store.Release(storage.WithOptions(t.Context(), storage.Options{Filter: orders}), []Release{{Lease: Lease{Seq: 1, Receipt: "r"}}})
+	require.Error(t, err)
 
 	require.True(t, store.ordering.cursors.OfFilter(orders).Next(now).Full, "the released topic")
 	require.False(t, store.ordering.cursors.OfFilter(mail).Next(now).Full, "an unrelated topic")

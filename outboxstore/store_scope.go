@@ -6,6 +6,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -63,7 +64,9 @@ func (s *Store) Scope(name string) *Store {
 	}
 	table := s.table
 	table.scope = &name
-	return newStore(table, s.queue.sql, optionalTables{}, fault)
+	queue := newStore(table, s.queue.sql, optionalTables{}, fault)
+	queue.handle = storeapi.Outbox{Wake: queue.ordering.wake}.Handle()
+	return queue
 }
 
 var errNoQueues = errors.New("outboxstore: Scope is not supported on an outbox; use the store that outboxstore.New returned, without calling Scope")

@@ -30,6 +30,8 @@ type Inbox struct {
 type Outbox struct {
 	PurgeLag purge.Probe
 	Erase    *erasure.Outbox
+	// Wake wakes the forwarders of an inbox queue. Unlike WakeUp, it lets their next claim resume at its marks.
+	Wake chan<- struct{}
 }
 
 // InboxHandle is embedded by an inbox store.

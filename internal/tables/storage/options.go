@@ -41,6 +41,9 @@ type Options struct {
 
 	// The following fields apply to Complete, Release, Renew and Reject.
 
+	// FirstDue and FirstSeq are the lowest due time, in microseconds, and sequence number of the rows. Release rewinds
+	// the cursors that far. If they are 0, the next claim searches all rows.
+	FirstDue, FirstSeq int64
 	// EndedKeys lists the ordering keys of the leases that end, so that filtered claims find the next
 	// rows of those keys without a search.
 	EndedKeys []string

@@ -27,9 +27,14 @@ const (
 	// FullEvery is the interval between full claims, which search all due times and expired leases.
 	// Other claims search rows without an ordering key only from 1 second (markLag) before the
 	// latest due time claimed so far. This skips the index entries of published rows, which
-	// accumulate while a long transaction prevents their removal.
+	// accumulate while a long transaction prevents their removal. Slow full claims run less often; see [Scan.Finish].
 	FullEvery = time.Second
 	markLag   = time.Second
+	// searchCooldown is the cooldown after a search of the whole backlog, as a multiple of the search's
+	// duration. It limits such searches to 5% of one connection's time.
+	searchCooldown = 20
+	// maxSearchCooldown caps that cooldown, because a search can also be slow for unrelated reasons.
+	maxSearchCooldown = 10 * time.Second
 	// sparseFor is how long claims find ordering keys by due time, after a scan of the keys has found
 	// that most are not due.
 	sparseFor = 10 * time.Second
@@ -37,6 +42,8 @@ const (
 	// every dialect accepts.
 	beforeAnyDue = -1 << 56
 )
+
+func cooldown(took time.Duration) time.Duration { return min(searchCooldown*took, maxSearchCooldown) }
 
 // Row describes a claimed row.
 type Row struct {
@@ -129,12 +136,14 @@ func (s *Set) Enqueue(keys []string) {
 
 // Released rewinds the scans that may have passed the rows that a forwarder with the given filter
 // has released. It leaves the scans of unrelated topics alone, so that one broker's failures do not
-// slow down the claims for the others.
-func (s *Set) Released(filter storage.TopicFilter) {
-	s.Rewind(0)
+// slow down the claims for the others. due and seq are the lowest of those rows, or 0 if they are unknown.
+func (s *Set) Released(filter storage.TopicFilter, due, seq int64) {
+	s.Rewind(due)
+	s.RewindKeys(seq)
 	for _, scan := range s.Filtered() {
 		if !scan.filter.And(filter).None() {
-			scan.Rewind(0)
+			scan.Rewind(due)
+			scan.rewindKeys(seq)
 		}
 	}
 }

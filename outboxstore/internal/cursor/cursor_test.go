@@ -20,12 +20,12 @@ func TestScan(t *testing.T) {
 	byDueTime := func(complete bool) step { return func(s *scenario) { s.scan().SeenByDueTime(nil, complete, s.now) } }
 	sparse := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Sparse) } }
 	shortcuts := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Shortcuts) } }
-	allKeys := func(s *scenario) { s.scan().ScannedAllKeys(nil, 0, s.now) }
+	allKeys := func(s *scenario) { s.scan().ScannedKeys(nil, "", "", 0, s.now) }
 	row := Row{Due: 50 * second}
 	rules{
 		"shortcuts require a row and a scan of all keys": {full, claims(row), shortcuts(false), allKeys, claims(), shortcuts(true)},
 		"one claim per second takes no shortcut": {
-			full, claims(Row{Key: "k"}), after(time.Second / 2), allKeys, shortcuts(true), after(time.Second / 2), shortcuts(false), shortcuts(true),
+			full, claims(Row{Key: "k"}), after(time.Second / 2), allKeys, shortcuts(true), after(time.Second / 2), shortcuts(false), allKeys, shortcuts(true),
 		},
 		"a periodic claim ends a suspension of the shortcuts": {
 			full, claims(row), allKeys, func(s *scenario) { s.scan().SuspendShortcuts() }, shortcuts(false), after(time.Second), full, allKeys, shortcuts(true),
@@ -36,6 +36,7 @@ func TestScan(t *testing.T) {
 		"one claim per second is full":                             {full, claims(row), after(time.Second), full, resumes(49 * second)},
 		"only a backdated row rewinds the scan":                    {full, claims(row), rewind(60 * second), resumes(49 * second), rewind(10 * second), resumes(9 * second)},
 		"a release forces a full claim, even during another claim": {full, releases(mail), claims(row), full},
+		"a release of known rows rewinds only to them":             {full, func(s *scenario) { s.set.Released(mail, 10*second, 1) }, claims(row), resumes(9 * second)},
 		"a full claim that ended early is repeated":                {full, claims(row), func(s *scenario) { s.scan().RepeatFull() }, full},
 		"forgetting a filter forces a full claim":                  {full, claims(row), func(s *scenario) { s.set.Forget(mail) }, full},
 		"each topic has a separate position":                       {full, claims(row), func(s *scenario) { s.True(s.set.OfTopic("mail").Next(s.now).Full) }},
@@ -52,20 +53,70 @@ func TestScan(t *testing.T) {
 	}.check(t)
 }
 
+func TestSlowFullClaims(t *testing.T) {
+	takes := func(took time.Duration, wantFull bool) step {
+		return func(s *scenario) {
+			p := s.scan().Next(s.now)
+			s.Equal(wantFull, p.Full)
+			s.Equal(wantFull, p.KeysFrom == NoKeyMark)
+			if s.now = s.now.Add(took); p.Full {
+				s.scan().ScannedKeys(nil, "", "", 1000, s.now)
+			}
+			s.scan().Seen([]Row{{Due: 50 * second}}, "")
+			s.scan().Finish(p, took, true, s.now)
+		}
+	}
+	busyFor := func(seconds int) step {
+		return func(s *scenario) {
+			for range seconds {
+				takes(time.Second, false)(s)
+			}
+		}
+	}
+	slow, verySlow := takes(200*time.Millisecond, true), takes(time.Minute, true)
+	rules{
+		"one slow claim changes nothing":    {slow, busyFor(1), full},
+		"the cooldown follows the duration": {slow, busyFor(1), slow, busyFor(4), full},
+		"the cooldown is limited":           {verySlow, verySlow, busyFor(10), full},
+		"a fast claim ends the cooldowns":   {verySlow, verySlow, busyFor(10), takes(0, true), busyFor(1), full},
+		"an idle queue has no cooldown":     {verySlow, verySlow, after(time.Second), full},
+		"a release ends the cooldown":       {verySlow, verySlow, releases(mail), full},
+	}.check(t)
+}
+
+func TestNextAt(t *testing.T) {
+	at := func(clock, from int64) step {
+		return func(s *scenario) { s.Equal(from, s.scan().NextAt(s.now, clock).From) }
+	}
+	first := at(50*second, beforeAnyDue)
+	rules{
+		"a claim resumes a second before the previous claim": {first, at(51*second, 49*second), at(52*second, 50*second)},
+		"a backdated row rewinds one claim":                  {first, func(s *scenario) { s.set.Rewind(10 * second) }, at(51*second, 9*second), at(52*second, 50*second)},
+		"an earlier clock forces a full claim":               {first, at(40*second, beforeAnyDue), at(41*second, 39*second)},
+	}.check(t)
+}
+
 func TestKeyMark(t *testing.T) {
 	from := func(want int64) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).KeysFrom) } }
 	oldest := func(seq int64, rows ...Row) step {
-		return func(s *scenario) { s.scan().ScannedAllKeys(rows, seq, s.now) }
+		return func(s *scenario) { s.scan().ScannedKeys(rows, "", "", seq, s.now) }
 	}
 	commits := func(seq int64) step { return func(s *scenario) { s.set.RewindKeys(seq) } }
+	part := func(after, stopped string, seq int64) step {
+		return func(s *scenario) { s.scan().ScannedKeys(nil, after, stopped, seq, s.now) }
+	}
 	none := from(NoKeyMark)
 	rules{
+		"consecutive searches set a mark":                       {none, part("", "b", 2000), none, part("b", "d", 1000), none, part("d", "", 3000), from(1000 - keyMarkLag)},
+		"searches with a gap set no mark":                       {none, part("", "b", 1000), none, part("d", "", 3000), none},
+		"a commit between searches lowers the mark":             {none, part("", "b", 1000), commits(10), none, part("b", "", 3000), from(10)},
 		"the mark lags the oldest unfinished row":               {none, oldest(1000), from(1000 - keyMarkLag)},
 		"without unfinished rows, the mark lags the last claim": {none, oldest(0, Row{Seq: 2000}, Row{Seq: 1500}), from(2000 - keyMarkLag)},
 		"a new table needs no mark":                             {none, oldest(keyMarkLag), none},
 		"the mark expires after a second":                       {none, oldest(1000), after(time.Second), none},
 		"a late commit lowers the mark":                         {none, oldest(1000), commits(10), from(10)},
 		"a commit during the search lowers the mark":            {none, commits(10), oldest(1000), from(10)},
+		"a release of known rows lowers the mark":               {none, oldest(1000), func(s *scenario) { s.set.Released(mail, second, 10) }, from(10)},
 		"a release drops the mark":                              {none, oldest(1000), releases(mail), none},
 	}.check(t)
 }
@@ -184,7 +235,9 @@ func after(d time.Duration) step { return func(s *scenario) { s.now = s.now.Add(
 
 func claims(rows ...Row) step { return func(s *scenario) { s.scan().Seen(rows, "") } }
 
-func releases(filter storage.TopicFilter) step { return func(s *scenario) { s.set.Released(filter) } }
+func releases(filter storage.TopicFilter) step {
+	return func(s *scenario) { s.set.Released(filter, 0, 0) }
+}
 
 func full(s *scenario) { resumes(beforeAnyDue)(s) }
 

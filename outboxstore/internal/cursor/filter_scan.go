@@ -10,11 +10,6 @@ import (
 )
 
 const (
-	// searchCooldown is the cooldown after a search of the whole backlog, as a multiple of the search's
-	// duration. It limits such searches to 5% of one connection's time.
-	searchCooldown = 20
-	// maxSearchCooldown caps that cooldown, because a search can also be slow for unrelated reasons.
-	maxSearchCooldown = 10 * time.Second
 	// cheapSearch is the duration below which a search for ordering keys needs no cooldown.
 	cheapSearch = 10 * time.Millisecond
 	// maxQueuedKeys limits the memory for queued keys. A search finds the keys that were dropped.
@@ -132,7 +127,6 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	cooldown := func(took time.Duration) time.Duration { return min(searchCooldown*took, maxSearchCooldown) }
 	switch {
 	case !p.Full && !filled && s.crowded: // there is now room for the rows that were left
 		s.mark, more = 0, true
@@ -183,6 +177,12 @@ func (s *FilterScan) Rewind(due int64) {
 	if due == 0 {
 		s.keys.rewind(0)
 	}
+}
+
+func (s *FilterScan) rewindKeys(seq int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keys.rewind(seq)
 }
 
 // Restart makes the next claim search all rows.

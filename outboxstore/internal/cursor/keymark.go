@@ -25,8 +25,9 @@ const (
 type keyMark struct {
 	seq     int64
 	expires time.Time
-	rewound int64 // the lowest argument of rewind since the last search without a mark began
-	claimed int64 // the highest sequence number in the last nonempty claim
+	rewound int64  // the lowest argument of rewind since the last search without a mark began
+	claimed int64  // the highest sequence number in the last nonempty claim
+	paused  string // the key at which the search without a mark has stopped, or ""
 }
 
 // next returns the mark for a search that is about to begin, or NoKeyMark.
@@ -34,7 +35,9 @@ func (m *keyMark) next(now time.Time) int64 {
 	if m.seq > 0 && now.Before(m.expires) {
 		return m.seq
 	}
-	m.seq, m.rewound = 0, math.MaxInt64
+	if m.seq = 0; m.paused == "" {
+		m.rewound = math.MaxInt64
+	}
 	return NoKeyMark
 }
 
@@ -54,6 +57,20 @@ func (m *keyMark) set(oldest int64, expires time.Time) {
 		oldest = m.claimed
 	}
 	m.seq, m.expires = min(max(oldest, 0)-keyMarkLag, m.rewound), expires
+}
+
+// searched records a search without a mark, from the key after to the key stopped. Each is "" at its end of the
+// index. Consecutive searches count together, because a claim stops early while the queue has a backlog.
+func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Time) {
+	consecutive := after == "" || after == m.paused
+	switch m.paused = ""; {
+	case !consecutive:
+	case stopped == "":
+		m.set(oldest, expires)
+	case m.seq <= 0: // otherwise the claim has wrapped around after setting the mark
+		m.rewind(max(oldest, 0) - keyMarkLag)
+		m.paused = stopped
+	}
 }
 
 // rewind makes the next search include the given sequence number. If seq is 0, it drops the mark.

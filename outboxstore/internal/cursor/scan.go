@@ -2,6 +2,7 @@ package cursor
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"time"
 )
@@ -11,16 +12,21 @@ import (
 // another process. A periodic full claim, which searches all due times, finds them; see
 // [FullEvery].
 type Scan struct {
-	mu     sync.Mutex
-	cursor string    // the next claim resumes after this ordering key
-	mark   int64     // due time of the newest row seen, in microseconds
-	full   time.Time // time of the last full claim
-	found  int       // number of rows in the last nonempty claim
-	keys   keyMark
-	keyed  bool // claim_keyless has found a row with an ordering key
+	mu      sync.Mutex
+	cursor  string    // the next claim resumes after this ordering key
+	mark    int64     // due time of the newest row seen, in microseconds
+	rewound int64     // the earliest argument of Rewind since the last claim began, which may have advanced the mark
+	full    time.Time // time of the last full claim
+	found   int       // number of rows in the last nonempty claim
+	keys    keyMark
+	keyed   bool // a claim has found a row with an ordering key
 
 	noShortcuts bool      // see [Scan.SuspendShortcuts]
 	sparseUntil time.Time // see sparseFor
+
+	// See [Scan.Finish].
+	fullTook             time.Duration
+	coolUntil, busyUntil time.Time
 }
 
 // Position holds the parameters of one claim without a topic filter.
@@ -30,12 +36,14 @@ type Position struct {
 	Full     bool   // search all due times and expired leases
 	KeysFrom int64  // see [keyMark]
 	Expected int    // expected number of rows
-	Keyed    bool   // claim_keyless has found a row with an ordering key
+	Keyed    bool   // a claim has found a row with an ordering key
 	Sparse   bool   // find ordering keys by due time first
 	// Shortcuts allows the statements for a queue without a backlog. They skip expired leases without
 	// an ordering key, so a periodic full claim does not use them.
 	// They also require a recent scan that has covered all ordering keys.
 	Shortcuts bool
+
+	periodic bool
 }
 
 // Next returns the position of a claim that is about to begin.
@@ -46,8 +54,8 @@ func (s *Scan) Next(now time.Time) Position {
 }
 
 // NextAt is [Scan.Next] for a claim that tracks the rows that it leaves behind. It moves the mark to clock,
-// the database's time, and returns [Position.From] and [Position.Full].
-func (s *Scan) NextAt(now time.Time, clock int64) (from int64, full bool) {
+// the database's time.
+func (s *Scan) NextAt(now time.Time, clock int64) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if clock < s.mark { // the clock has gone back
@@ -55,23 +63,42 @@ func (s *Scan) NextAt(now time.Time, clock int64) (from int64, full bool) {
 	}
 	p := s.next(now)
 	s.mark = clock
-	return p.From, p.Full
+	return p
 }
 
 func (s *Scan) next(now time.Time) Position {
-	periodic := now.Sub(s.full) >= FullEvery
+	if s.rewound != 0 {
+		s.mark, s.rewound = min(s.mark, s.rewound), 0
+	}
+	cooling := now.Before(s.coolUntil) && now.Before(s.busyUntil)
+	periodic := s.full.IsZero() || now.Sub(s.full) >= FullEvery && !cooling
+	if periodic {
+		s.full, s.noShortcuts, s.keys.expires = now, false, now
+	}
 	p := Position{
-		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || periodic,
+		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || periodic, periodic: periodic,
 		KeysFrom: s.keys.next(now), Expected: s.found, Keyed: s.keyed, Sparse: now.Before(s.sparseUntil),
 	}
 	p.Shortcuts = !periodic && !s.noShortcuts && s.found > 0 && now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
 	if p.Full {
 		p.From = beforeAnyDue
 	}
-	if periodic {
-		s.full, s.noShortcuts = now, false
-	}
 	return p
+}
+
+// Finish records that the statements of the claim at p took some time, and whether they found rows.
+//
+// Beside an old snapshot, full claims become slower until they would leave no time for other claims. After two
+// slow full claims in a row, the next therefore waits for a cooldown, but only while claims keep finding rows.
+func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if found {
+		s.busyUntil = now.Add(FullEvery)
+	}
+	if p.periodic {
+		s.coolUntil, s.fullTook = now.Add(cooldown(min(took, s.fullTook))), took
+	}
 }
 
 // SuspendShortcuts turns off [Position.Shortcuts] until the next periodic full claim.
@@ -111,13 +138,24 @@ func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
 	s.advance(rows)
 }
 
-// ScannedAllKeys records the result of a statement that scanned every ordering key without a mark.
-// See [keyMark.set] for oldest.
-func (s *Scan) ScannedAllKeys(rows []Row, oldest int64, now time.Time) {
+// ScannedKeys records the result of a statement that scanned ordering keys without a mark; see [keyMark.searched].
+// The resulting mark lasts until the next periodic full claim.
+func (s *Scan) ScannedKeys(rows []Row, after, stopped string, oldest int64, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keys.seen(rows)
-	s.keys.set(oldest, now.Add(FullEvery))
+	s.keys.searched(after, stopped, oldest, now.Add(FullEvery+maxSearchCooldown))
+}
+
+// ResumeAfter makes the next claim continue after the rows of a full claim that has reached its row limit.
+// A backlog before the mark would otherwise advance only with each full claim.
+func (s *Scan) ResumeAfter(rows []Row) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(rows, func(r Row) bool { return r.Key == "" }); i >= 0 {
+		s.mark = rows[i].Due
+		s.advance(rows)
+	}
 }
 
 // RepeatFull makes the next claim search all due rows and expired leases instead of resuming where
@@ -135,7 +173,7 @@ func (s *Scan) RepeatFull() {
 func (s *Scan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mark = min(s.mark, due)
+	s.mark, s.rewound = min(s.mark, due), min(cmp.Or(s.rewound, due), due)
 	if due == 0 {
 		s.full = time.Time{} // a running claim may still advance the mark
 		s.keys.rewind(0)
@@ -148,6 +186,8 @@ func (s *Scan) advance(rows []Row) {
 	for _, c := range rows {
 		if c.Key == "" {
 			s.mark = max(s.mark, c.Due)
+		} else {
+			s.keyed = true
 		}
 	}
 }

@@ -306,3 +306,28 @@ func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 		})
 	}
 }
+
+// Another process has added a backlog before the mark. A periodic full claim finds its first rows.
+func TestC3_BacklogBeforeTheMarkDrainsWithoutGaps(t *testing.T) {
+	eachKeyedQueue(t, func(t *testing.T, q *keyedQueue) {
+		q.insert(q.db, "new", "NULL", 1)
+		q.await(1)
+		q.insert(q.db, "backdated", "NULL", 150)
+		_, err := q.db.Exec(`UPDATE ` + q.table + ` SET due_at = now() - interval '1 day' + seq * interval '1 minute' WHERE finished_at IS NULL`)
+		require.NoError(t, err)
+		require.Len(t, q.await(1), 50)
+		require.Len(t, q.pass(), 50)
+		require.Len(t, q.pass(), 50)
+	})
+}
+
+func TestC3_PollsPrepareTheClaimOfTheFirstKeyedMessage(t *testing.T) {
+	onKeyedQueues(t, []string{"outbox", "inbox"}, func(t *testing.T, q *keyedQueue) {
+		require.Empty(t, q.pass())
+		prepared := q.queries
+		q.queries = nil
+		q.insert(q.db, "first", "'key'", 1)
+		require.Len(t, q.pass(), 1)
+		require.Subset(t, prepared, q.queries)
+	})
+}
