@@ -69,7 +69,7 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		mu: &m.mu, work: work, records: records, dedup: &m.dedup, queue: &m.queue, retries: &m.retries, ordering: &m.ordering,
 	}
 	m.retention = memoryRetention{mu: &m.mu, records: records, dedup: &m.dedup}
-	m.queue.listeners.wakeAccepted = func(consumer string) { m.queue.of(consumer).WakeUp() }
+	m.queue.listeners.accepted = func(consumer string) waker { return m.queue.of(consumer) }
 	m.shared = components{origin: m.dedup.origin(), queue: &m.queue, retries: &m.retries, ordering: &m.ordering, listeners: &m.queue.listeners, public: m}
 	m.handle = storeapi.Inbox{Lanes: &m.ordering, Parts: &memoryParts{}, ReadCopy: m.retries.readCopy}.Handle()
 	return m

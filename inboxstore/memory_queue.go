@@ -54,7 +54,7 @@ func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 // wakeLocked is like listeners.wake, but creates no queue. The caller holds the lock.
 func (q *memoryQueue) wakeLocked(consumer string) {
 	q.byConsumer[consumer].WakeUp()
-	q.listeners.wakeRetries(consumer)
+	q.listeners.wakeRetries(consumer, waker.WakeUp)
 }
 
 // acceptedHeads returns the row number of the first unprocessed accepted message for each ordering

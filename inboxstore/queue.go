@@ -53,7 +53,7 @@ func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, 
 		findUnprocessed: db.Choose("find_unprocessed"),
 	}
 	s.intakes = sqlIntakes{db, dedup, db.Choose("find_record")}
-	s.listeners.wakeAccepted = func(consumer string) { s.of(consumer).WakeUp() }
+	s.listeners.accepted = func(consumer string) waker { return s.of(consumer) }
 	s.startOnce = s.startUnrecorded
 	if db.Has("start") {
 		s.startOnce, s.ownerSuffix = s.recordStart, rowformat.ClaimedSuffix

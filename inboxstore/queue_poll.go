@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
@@ -23,18 +24,26 @@ import (
 // through notifications and a shared poll.
 type watched struct {
 	pausable
-	owner  *sqlQueue
-	name   string
-	cfg    *SubscriberConfig
-	poller pollerKey
+	owner   *sqlQueue
+	name    string
+	cfg     *SubscriberConfig
+	poller  pollerKey
+	claimed *atomic.Int64 // rows since the last poll
 }
 
 // watch adds notifications and the shared poll to the named queue. A queue in memory needs neither.
 func (s *Subscriber) watch(name string, cfg *SubscriberConfig, queue pausable, routerPauses *pauses.Cache) outboxstore.Source {
 	if owner, ok := s.store.queue.(*sqlQueue); ok {
-		return watched{queue, owner, name, cfg, pollerKey{cfg.Poll, routerPauses}}
+		return watched{queue, owner, name, cfg, pollerKey{cfg.Poll, routerPauses}, new(atomic.Int64)}
 	}
 	return queue
+}
+
+// Claim counts the claimed rows for the poll; see busyRows.
+func (q watched) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
+	rows, err := q.pausable.Claim(ctx, request)
+	q.claimed.Add(int64(len(rows)))
+	return rows, err
 }
 
 // Watch is called by the queue's forwarder. Until stop is called, it calls notified for a
@@ -44,7 +53,7 @@ func (q watched) Watch(ctx context.Context, standby *notify.Standby, notified, w
 	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Standby: standby, Logger: q.cfg.Logger}
 	stopPolling := func() {}
 	if polled = q.owner.sql.poll; polled {
-		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{q.name, wake})
+		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{q.name, wake, q.claimed})
 	}
 	stopListening := backend.Of(q.owner.db.Work()).Notifier().Watch(uow.Detach(ctx), w)
 	return func() { stopListening(); stopPolling() }, polled
@@ -81,6 +90,10 @@ func (s *sqlQueue) wakeAfterCommit(ctx context.Context, consumer string) {
 // a customized claim statement.
 const spotCheckEvery = 4
 
+// busyRows is the number of rows, claimed between two polls, from which a queue is woken instead of polled. Its
+// claim resumes at a mark, whereas the poll would read all index entries that an old snapshot retains.
+const busyRows = 8
+
 // A poller finds the due queues of many subscriptions with one query, so that the cost of an idle
 // process does not depend on its number of handlers.
 type poller struct {
@@ -96,8 +109,9 @@ type poller struct {
 }
 
 type polledQueue struct {
-	name string
-	wake func()
+	name    string
+	wake    func()
+	claimed *atomic.Int64
 }
 
 // pollers holds the running pollers of a store.
@@ -178,7 +192,7 @@ func (p *poller) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		p.pollOnce(ctx, queues)
+		p.pollOnce(ctx, wakeBusy(queues))
 		if n%spotCheckEvery == 0 && len(queues) > 0 {
 			queues[n/spotCheckEvery%len(queues)].wake()
 		}
@@ -208,6 +222,18 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 		due = queues
 	}
 	wakeAll(due)
+}
+
+// wakeBusy wakes the busy queues, and returns the others.
+func wakeBusy(queues []*polledQueue) (others []*polledQueue) {
+	for _, q := range queues {
+		if q.claimed.Swap(0) >= busyRows {
+			q.wake()
+		} else {
+			others = append(others, q)
+		}
+	}
+	return others
 }
 
 func wakeAll(queues []*polledQueue) {

@@ -85,7 +85,7 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 	switch {
 	case s.retries == nil:
 	case delayed:
-		s.store.listeners.wake(s.retries.consumer)
+		s.store.listeners.unblocked(s.retries.consumer)
 	case ordered:
 		s.retries.wakeBlocked(ctx, s.store)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
@@ -27,8 +28,7 @@ type listener struct {
 // listeners holds a store's subscriptions in this process, so that they can be woken. Other
 // processes rely on notifications and polling; see [watched].
 type listeners struct {
-	// wakeAccepted makes the consumer's subscribers poll for accepted messages immediately.
-	wakeAccepted func(consumer string)
+	accepted func(consumer string) waker // returns the queue of accepted messages
 
 	mu     sync.Mutex
 	all    []*listener
@@ -46,8 +46,8 @@ func (ls *listeners) alarmsOf(consumer string) queueAlarms {
 	alarms, found := ls.alarms[consumer]
 	if !found {
 		alarms = queueAlarms{
-			accepted: &alarm{wake: func() { ls.wakeAccepted(consumer) }},
-			retries:  &alarm{wake: func() { ls.wakeRetries(consumer) }},
+			accepted: &alarm{wake: func() { resume(ls.accepted(consumer)) }},
+			retries:  &alarm{wake: func() { ls.wakeRetries(consumer, resume) }},
 		}
 		if ls.alarms == nil {
 			ls.alarms = map[string]queueAlarms{}
@@ -87,14 +87,37 @@ func (ls *listeners) of(consumer string) []*listener {
 // wake makes this process's subscriptions to a consumer check for due messages now, instead
 // of at their next poll.
 func (ls *listeners) wake(consumer string) {
-	ls.wakeAccepted(consumer)
-	ls.wakeRetries(consumer)
+	ls.accepted(consumer).WakeUp()
+	ls.wakeRetries(consumer, waker.WakeUp)
 }
 
-func (ls *listeners) wakeRetries(consumer string) {
+// unblocked is like wake, after a message has stopped blocking its ordering key.
+func (ls *listeners) unblocked(consumer string) {
+	resume(ls.accepted(consumer))
+	ls.wakeRetries(consumer, resume)
+}
+
+// A waker is a queue whose WakeUp causes a claim that searches all rows.
+type waker interface{ WakeUp() }
+
+// resume causes a claim that continues at the queue's marks, which do not pass delayed or blocked rows. Frequent
+// events use it instead of WakeUp, because a search of all rows is slow beside an old snapshot.
+func resume(queue waker) {
+	wake := storeapi.OutboxOf(queue).Wake
+	if wake == nil { // a queue in memory has no marks
+		queue.WakeUp()
+		return
+	}
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+func (ls *listeners) wakeRetries(consumer string, wake func(waker)) {
 	for _, l := range ls.of(consumer) {
 		l.drained.Store(false)
-		l.queue.WakeUp()
+		wake(l.queue)
 	}
 }
 
@@ -110,7 +133,7 @@ func (l *listener) wakeBlocked(ctx context.Context, store *components) {
 	defer cancel()
 	switch found, due, err := keyedRetries(ctx, store, l.consumer); {
 	case err != nil || due:
-		store.listeners.wakeRetries(l.consumer)
+		store.listeners.wakeRetries(l.consumer, resume)
 	case found:
 		l.drained.Store(false)
 	}
@@ -154,7 +177,7 @@ func (ls *listeners) buried(held *claim, r *record) {
 		ls.warnOfTopic(r)
 	}
 	if r.orderingKey != "" {
-		ls.wake(r.key.Consumer)
+		ls.unblocked(r.key.Consumer)
 	}
 }
 

@@ -1,0 +1,70 @@
+package inboxstore
+
+import (
+	"database/sql"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	_ "modernc.org/sqlite"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A row before the mark shows whether a claim has searched all rows. The fake clock prevents periodic full claims.
+func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, err := sql.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=synchronous(off)")
+		require.NoError(t, err)
+		defer db.Close()
+		require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+		s := New(uow.New(uow.SQL(db), dialect.SQLite))
+		ls, retries := &s.queue.listeners, s.retries.openRetries("c", "")
+		defer ls.add(&listener{consumer: "c", queue: retries})()
+
+		for name, c := range map[string]struct {
+			queue outboxstore.Source
+			alarm *alarm
+		}{
+			"c":                       {s.queue.openQueue("c"), ls.alarmsOf("c").accepted},
+			rowformat.RetryQueue("c"): {retries, ls.alarmsOf("c").retries},
+		} {
+			insert := func(due int64) {
+				_, err := db.Exec(`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at) VALUES (?, '', ?, x'', '{}', ?)`, name, due, due)
+				require.NoError(t, err)
+			}
+			claimed := func() int {
+				<-c.queue.Wake()
+				rows, err := c.queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour})
+				require.NoError(t, err)
+				return len(rows)
+			}
+			insert(2e9)
+			ls.wake("c")
+			require.Equal(t, 1, claimed(), name)
+			insert(1e9)
+			insert(3e9)
+			c.alarm.wake()
+			require.Equal(t, 1, claimed(), name)
+			ls.unblocked("c")
+			require.Zero(t, claimed(), name)
+			ls.wake("c")
+			require.Equal(t, 1, claimed(), name)
+		}
+	})
+}
+
+func TestC8_BusyQueueIsWokenInsteadOfPolled(t *testing.T) {
+	woken := 0
+	queues := []*polledQueue{{"c", func() { woken++ }, new(atomic.Int64)}}
+	queues[0].claimed.Store(busyRows)
+	require.Empty(t, wakeBusy(queues))
+	require.Len(t, wakeBusy(queues), 1, "without further rows")
+	require.Equal(t, 1, woken)
+}
