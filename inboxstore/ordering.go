@@ -87,7 +87,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	// the subscribers were woken too early. Wake them again, so that the new message does not wait
 	// for the next poll.
 	if now, known := s.peekHead(ctx, p); !known || now != head || how.Force {
-		s.listeners.wake(p.Key.Consumer)
+		s.listeners.unblocked(p.Key.Consumer)
 	}
 	return kept, hasCopy, nil
 }
@@ -178,7 +178,7 @@ func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
 	if err := s.db.Own(ctx, func(ctx context.Context) error { return s.retries.rows.deleteRetry(ctx, key) }); err != nil {
 		return wrap("delete retry", err)
 	}
-	s.listeners.wake(key.Consumer)
+	s.listeners.unblocked(key.Consumer)
 	return nil
 }
 

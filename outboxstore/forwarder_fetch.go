@@ -58,6 +58,9 @@ func (r *run) fetch(ctx context.Context) {
 		if len(items) > 0 {
 			idle = 0
 			r.keys = distinctKeys(items)
+			if r.recheck.Stop() {
+				r.recheck.Reset(recheckAfter)
+			}
 		}
 		if busy := r.enqueue(ctx, items); len(items) > 0 {
 			r.standby.Claimed(busy)
@@ -156,20 +159,21 @@ type watchedQueue interface {
 // recheckAfter is the time from the last notification to one more claim. The claim that directly
 // follows a notification may resume an earlier scan, and then skips backdated or replayed rows. By
 // this time, the scan's marks have expired; see [cursor.FullEvery]. This claim also covers the
-// notifications that a forwarder on standby has skipped.
+// notifications that a forwarder on standby has skipped. A claim that finds rows postpones it,
+// because the marks of a busy queue can last longer.
 const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watch makes the commits of other processes wake the forwarder, until stop is called.
 func (r *run) watch(ctx context.Context) (stop func()) {
-	recheck := time.AfterFunc(math.MaxInt64, r.claimNow.signal)
+	r.recheck = time.AfterFunc(math.MaxInt64, r.claimNow.signal)
 	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
 	unsubscribe := r.subscribe(ctx, func() {
 		if r.standby.Notified() {
 			r.claimNow.signal()
 		}
-		recheck.Reset(recheckAfter)
+		r.recheck.Reset(recheckAfter)
 	})
-	return func() { unsubscribe(); recheck.Stop() }
+	return func() { unsubscribe(); r.recheck.Stop() }
 }
 
 // subscribe calls notified for each notification about the forwarder's queue, until stop is called.

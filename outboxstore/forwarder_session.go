@@ -35,6 +35,7 @@ type session struct {
 	f           *Forwarder
 	peers       *peers          // nil in RunOnce and for an inbox queue
 	standby     *notify.Standby // nil in RunOnce
+	recheck     *time.Timer     // nil in RunOnce; see recheckAfter
 	abortWrites context.Context // canceled at the shutdown deadline; nil in RunOnce
 
 	mu         sync.Mutex

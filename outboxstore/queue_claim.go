@@ -117,10 +117,7 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 		return nil, nil
 	}
 	err := c.run(ctx)
-	scan.Finish(c.pos, c.took, len(c.rows) > 0, time.Now())
-	if c.pos.Full && c.room.Limit <= 0 {
-		scan.ResumeAfter(cursorRows(c.rows))
-	}
+	c.finish()
 	if err != nil {
 		q.cursors.Rewind(0) // the scan position is unreliable, so make the next claim a full one
 		if len(c.rows) == 0 {

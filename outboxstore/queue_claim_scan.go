@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -82,6 +83,18 @@ func (c *claim) run(ctx context.Context) error {
 		c.pos.AfterKey = stopped // continue with the next keys, or wrap around to the first key
 	}
 	return nil
+}
+
+// finish tells the scan where the next claim resumes, and how long this claim took.
+func (c *claim) finish() {
+	took := c.took
+	if c.pos.Full && c.room.Limit <= 0 {
+		c.scan.ResumeAfter(cursorRows(c.rows))
+		if !slices.ContainsFunc(c.rows, func(row Claimed) bool { return row.Attempt == 1 }) {
+			took = 0 // more leases may have expired, and a cooldown would delay each batch of them
+		}
+	}
+	c.scan.Finish(c.pos, took, len(c.rows) > 0, time.Now())
 }
 
 // claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys.

@@ -107,7 +107,10 @@ func TestKeyMark(t *testing.T) {
 	}
 	none := from(NoKeyMark)
 	rules{
-		"consecutive searches set a mark":                       {none, part("", "b", 2000), none, part("b", "d", 1000), none, part("d", "", 3000), from(1000 - keyMarkLag)},
+		"consecutive searches set a mark": {none, part("", "b", 2000), none, part("b", "d", 1000), none, part("d", "", 3000), from(1000 - keyMarkLag)},
+		"a release spoils only one round of searches": {
+			none, part("", "b", 1000), releases(mail), none, part("b", "", 1000), part("", "b", 2000), none, part("b", "", 2000), from(2000 - keyMarkLag),
+		},
 		"searches with a gap set no mark":                       {none, part("", "b", 1000), none, part("d", "", 3000), none},
 		"a commit between searches lowers the mark":             {none, part("", "b", 1000), commits(10), none, part("b", "", 3000), from(10)},
 		"the mark lags the oldest unfinished row":               {none, oldest(1000), from(1000 - keyMarkLag)},

@@ -67,6 +67,7 @@ func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Tim
 	case !consecutive:
 	case stopped == "":
 		m.set(oldest, expires)
+		m.rewound = math.MaxInt64 // the same claim may begin the next search
 	case m.seq <= 0: // otherwise the claim has wrapped around after setting the mark
 		m.rewind(max(oldest, 0) - keyMarkLag)
 		m.paused = stopped

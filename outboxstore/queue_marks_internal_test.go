@@ -1,0 +1,36 @@
+package outboxstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
+)
+
+func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
+	for attempt, wantFull := range map[int]bool{1: false, 2: true} {
+		var scan cursor.Scan
+		now := time.Now()
+		for range 2 {
+			scan.RepeatFull()
+			c := claim{scan: &scan, pos: scan.Next(now.Add(-time.Hour)), took: time.Hour, rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}}}
+			c.finish()
+		}
+		later := time.Now()
+		if !wantFull {
+			later = now // within the cooldown, however long this test stalls
+		}
+		require.Equal(t, wantFull, scan.Next(later).Full, "attempt %d", attempt)
+	}
+}
+
+func TestC8_ReleaseRewindsToItsFirstRow(t *testing.T) {
+	dueAt := func(due int64) *item { return &item{claimed: Claimed{Envelope: Envelope{DueAt: time.UnixMicro(due)}}} }
+	s := &session{held: map[int64]*item{1: dueAt(10), 2: dueAt(30), 3: dueAt(20)}}
+	due, seq := s.firstOf([]Lease{{Seq: 2}, {Seq: 3}})
+	require.Equal(t, []int64{20, 2}, []int64{due, seq})
+	due, seq = s.firstOf([]Lease{{Seq: 2}, {Seq: 4}})
+	require.Equal(t, []int64{0, 0}, []int64{due, seq}, "with an unknown row")
+}
