@@ -24,6 +24,7 @@ type claim struct {
 	now      int64     // the database's time, in microseconds
 	rateTime int64     // equals now, except in package routertest
 	lockedAt time.Time // now, on the local clock
+	caughtUp bool      // no tenant has rows before the queue's mark
 	total    usage
 	tenants  map[string]*tenant
 	running  []int64        // the rows that were leased before the claim
@@ -87,11 +88,13 @@ func (c *claim) rewind(ctx context.Context) {
 		c.marks = marks{}
 	}
 	c.marks.rewind(from)
+	c.caughtUp = from > 0 && c.marks.earliest() == from
 }
 
 // leasesQuery returns a statement that finds the leased rows. Running depends on its result, so a hint is not enough.
 // A lease is either known from the previous claim, or was taken later by another gate. That gate has
 // changed the consumer's row, and its lease ends after the previous claim, whatever its duration.
+// The leases of a replica without a throttle may count only from the next full claim.
 func (c *claim) leasesQuery() (statement string, args []any) {
 	statement, marked := c.statement("leases")
 	if !marked || c.countedAt == 0 {

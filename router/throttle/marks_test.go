@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
@@ -84,9 +85,10 @@ func (d *markedDB) finish(condition string) {
 // replica is a gate whose mark never expires. The mark 0 requests a full claim.
 type replica struct {
 	*gate
-	t     *testing.T
-	mark  int64
-	lease time.Duration
+	t      *testing.T
+	mark   int64
+	lagged int64 // if set, the mark lags one claim behind
+	lease  time.Duration
 }
 
 func (d *markedDB) replica(cfg Config, search budget) *replica {
@@ -103,6 +105,9 @@ func (r *replica) start(workers int) (started []string) {
 		Owner: "owner", Receipt: "token", Lease: r.lease, Workers: workers,
 		Mark: func(now int64) (from int64, full bool) {
 			from, r.mark = r.mark, now
+			if r.lagged != 0 {
+				from, r.lagged = min(from, r.lagged), max(from, 1)
+			}
 			return from, from == 0
 		},
 		Read: func(scan func(...any) error) (seq int64, err error) {
@@ -129,6 +134,7 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 	}{
 		"one due time":            {rows: "'a', NULL, " + old, backlog: 50},
 		"no backlog":              {rows: "'a', NULL, now()"},
+		"idle tenants":            {rows: "'t' || i % 200, NULL, now()"},
 		"pages of tenants":        {rows: "'t' || i % 12, NULL, " + old, backlog: 60},
 		"ordering keys":           {rows: "'a', random(), " + old, backlog: 50},
 		"an older blocked tenant": {rows: "'b', NULL, now()", waiting: "'a', 'k', CASE i WHEN 1 THEN " + scheduled + " ELSE " + old + " END"},
@@ -161,6 +167,7 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 					d.insert(consumer, "waiting", 20, c.waiting)
 				}
 				replicas := []*replica{d.replica(cfg, search), d.replica(cfg, search)}
+				replicas[0].lagged, replicas[1].lagged = 1, 1
 				for i := range 16 {
 					if c.backlog == 0 {
 						d.insert(consumer, fmt.Sprint("new", i), 1, c.rows)
@@ -221,6 +228,29 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 			require.Greater(t, starts, 50)
 		})
 	}
+}
+
+func TestB18_MarkedClaimCountsTheLeasesOfTheRetryQueue(t *testing.T) {
+	d, cfg := newMarkedDB(t), Config{Consumer: "c", Total: Rule{Running: 2}}
+	accepted, retries := d.replica(cfg, defaultBudget), d.replica(cfg, defaultBudget)
+	retries.queue = rowformat.RetryQueue("c")
+	require.Empty(t, accepted.start(4))
+	d.insert(retries.queue, "retry", 1, "'a', NULL, now()")
+	d.insert("c", "new", 3, "'a', NULL, now()")
+	require.Len(t, retries.start(4), 1)
+	require.Len(t, accepted.start(4), 1)
+	require.Empty(t, accepted.start(4))
+}
+
+func TestMarksSkipNothingAfterTheLastRangeOfAnArgument(t *testing.T) {
+	var m marks
+	m.rewind(0)
+	m.listed("", nil, true, 100)
+	for i := range maxRanges {
+		m.separate(fmt.Sprint(1000 + i))
+	}
+	require.Equal(t, tenantRange{Tenant: "1254", mark: mark{Due: 100}}, m.from("")[maxRanges-1])
+	require.Equal(t, tenantRange{Tenant: "1255", mark: mark{Due: 100}, Others: 100}, m.from("1000")[maxRanges-1])
 }
 
 func TestB18_RowBeforeTheMarksIsFoundAndNotOvertaken(t *testing.T) {

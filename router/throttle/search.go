@@ -97,6 +97,12 @@ func (s *search) run(ctx context.Context) error {
 
 // listTenants sets next and shortcuts.
 func (s *search) listTenants(ctx context.Context) error {
+	if s.caughtUp { // unlike the list of tenants, this reads no index pages of idle tenants
+		if newest, err := s.readNewest(ctx); err != nil || len(newest) < s.budget.tenants {
+			s.listAll(newest)
+			return err
+		}
+	}
 	first, err := s.readTenants(ctx, "")
 	if err != nil || len(first) < s.budget.tenants {
 		s.listAll(first)

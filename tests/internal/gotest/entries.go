@@ -115,7 +115,7 @@ const withoutServer = `/^(sqlite|memory)`
 func postgresSuites(version string) entry {
 	return entry{
 		name: "postgres-" + version, servers: []release{postgres(version)}, short: true, skip: withoutServer,
-		dirs: []string{"tests/storetest", "tests/e2e/retries", "tests/e2e/lifecycle", "tests/e2e/control", "tests/e2e/cost", "tests/e2e/indexes", "tests/e2e/throttle", "tests/e2e/search", "console", "migrate", "tests/compat", "uow/pgxuow"},
+		dirs: []string{"tests/storetest", "tests/e2e/retries", "tests/e2e/lifecycle", "tests/e2e/control", "tests/e2e/cost", "tests/e2e/indexes", "router/throttle", "tests/e2e/throttle", "tests/e2e/search", "console", "migrate", "tests/compat", "uow/pgxuow"},
 	}
 }
 
