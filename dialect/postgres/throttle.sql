@@ -141,10 +141,10 @@ SELECT o.seq, o.tenant_id, o.lease_owner, o.consumer = $1::text AND o.lease_unti
 -- $3 is a JSON array of consecutive ranges of tenants; see tenantRange in package throttle. Sorting the result
 -- would read all ranges, so it relies on their order. For the statement tenants, $3 is the first name to list.
 -- name: tenants_marked
-SELECT w.tenant_id, w.due_at <= {at $2} AND (w.ordering_key IS NULL
+SELECT w.tenant_id, w.due_at <= {at $2} AND (w.ordering_key IS NULL OR (m.ready AND m.seq = w.seq) IS TRUE
     OR (SELECT true {from_first} ORDER BY o.due_at, o.seq OFFSET 16 LIMIT 1) IS TRUE
     OR (SELECT true {from_first} AND o.due_at <= {at $2} AND {is_first} ORDER BY o.due_at, o.seq LIMIT 1) IS TRUE), {mark_of w}
-FROM json_to_recordset($3::text::json) AS m(tenant text, due bigint, seq bigint, others bigint, before text), LATERAL (
+FROM json_to_recordset($3::text::json) AS m(tenant text, due bigint, seq bigint, ready boolean, others bigint, before text), LATERAL (
     WITH RECURSIVE walk AS (
         SELECT m.tenant COLLATE "C" AS tenant_id, first.due_at, first.seq, first.ordering_key FROM (SELECT) AS always
         LEFT JOIN LATERAL ({first_row o.tenant_id = m.tenant AND (o.due_at, o.seq) >= ({marked_due m.due}, m.seq)}) AS first ON true
@@ -164,9 +164,9 @@ SELECT o.tenant_id, o.due_at, o.seq, o.ordering_key {by_due} AND {1} ORDER BY o.
 {first_row o.tenant_id > w.tenant_id AND o.due_at >= {marked_due m.others} AND {1}}
 
 -- Returns the tenants of the $3 unclaimed rows that became due last, newest first, whether each row can start,
--- and its mark. $4 is the due time of a mark.
+-- and its mark. As in tenants_marked, a tenant with over 16 rows is not checked. $4 is the due time of a mark.
 -- name: newest_marked
-SELECT o.tenant_id, {is_first}, {mark_of o} FROM (
+SELECT o.tenant_id, count(*) OVER (PARTITION BY o.tenant_id) > 16 OR {is_first}, {mark_of o} FROM (
     (SELECT seq, tenant_id, ordering_key, attempt, due_at FROM inbox_stored
      WHERE consumer = $1::text AND state = 'accepted' AND ordering_key IS NULL AND due_at BETWEEN {marked_due $4} AND {at $2}
      ORDER BY due_at DESC, seq DESC LIMIT $3::int)

@@ -18,6 +18,9 @@ type mark struct {
 type tenantRange struct {
 	Tenant string `json:"tenant"`
 	mark
+	// Ready is true if the tenant could start a row when its mark was set. Its ordering keys then need no further
+	// check until its turn. Each check passes the finished rows of a key.
+	Ready  bool    `json:"ready,omitempty"`
 	Others int64   `json:"others"`           // the due time of the other tenants' mark
 	Before *string `json:"before,omitempty"` // the tenant of the next range, in a statement's argument
 }
@@ -65,9 +68,10 @@ func (m *marks) separate(tenants ...string) {
 	}
 }
 
-// of returns the mark of a tenant.
-func (m *marks) of(tenant string) mark {
+// forTurn returns the mark of a tenant that has its turn.
+func (m *marks) forTurn(tenant string) mark {
 	i := m.split(tenant)
+	m.ranges[i].Ready = false
 	return m.ranges[i].mark
 }
 
@@ -107,7 +111,7 @@ func (m *marks) listed(from string, page []entry, isLast bool, now int64) {
 	}
 	for _, e := range page {
 		i := m.split(e.name)
-		m.ranges[i].mark = e.mark
+		m.ranges[i].mark, m.ranges[i].Ready = e.mark, e.ready
 	}
 }
 

@@ -230,6 +230,31 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 	}
 }
 
+func TestC3_ThrottledClaimChecksFewKeysOfABurst(t *testing.T) {
+	d := newMarkedDB(t)
+	r := d.replica(Config{Consumer: "c"}, defaultBudget)
+	require.Empty(t, r.start(1))
+	const keys = 120
+	d.insert("c", "m", keys, "'a', i, now()")
+	d.buffers = 0
+	require.Len(t, r.start(1), 1)
+	require.Less(t, d.buffers, keys)
+}
+
+func TestC8_ThrottledClaimDoesNotRecheckTheKeysOfWaitingTenants(t *testing.T) {
+	cost := func(key string) int {
+		d := newMarkedDB(t)
+		d.insert("c", "m", 100, "i, "+key+", now()")
+		r := d.replica(Config{Consumer: "c"}, defaultBudget)
+		for range 2 {
+			d.buffers = 0
+			require.Len(t, r.start(1), 1)
+		}
+		return d.buffers
+	}
+	require.Less(t, cost("i"), cost("NULL")+100)
+}
+
 func TestB18_MarkedClaimCountsTheLeasesOfTheRetryQueue(t *testing.T) {
 	d, cfg := newMarkedDB(t), Config{Consumer: "c", Total: Rule{Running: 2}}
 	accepted, retries := d.replica(cfg, defaultBudget), d.replica(cfg, defaultBudget)

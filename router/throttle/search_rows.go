@@ -62,7 +62,7 @@ func (s *search) readRows(ctx context.Context, t *tenant) error {
 		if !t.contended {
 			checked = want + 1 // the extra row shows that the tenant still waits
 		}
-		from := s.marks.of(t.name)
+		from := s.marks.forTurn(t.name)
 		args = append(args, from.Due, from.Seq, checked)
 	}
 	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
@@ -125,7 +125,7 @@ func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next 
 	args := []any{s.queue, s.now, t.name, s.budget.keys, page}
 	statement, marked := s.statement("heads")
 	if marked {
-		from := s.marks.of(t.name)
+		from := s.marks.forTurn(t.name)
 		args = append(args, from.Due, from.Seq)
 	}
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
