@@ -192,7 +192,9 @@ func (p *poller) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		p.pollOnce(ctx, wakeBusy(queues))
+		if others := wakeBusy(queues); len(others) > 0 {
+			p.pollOnce(ctx, others)
+		}
 		if n%spotCheckEvery == 0 && len(queues) > 0 {
 			queues[n/spotCheckEvery%len(queues)].wake()
 		}

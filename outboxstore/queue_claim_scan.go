@@ -91,7 +91,7 @@ func (c *claim) finish() {
 	if c.pos.Full && c.room.Limit <= 0 {
 		c.scan.ResumeAfter(cursorRows(c.rows))
 		if !slices.ContainsFunc(c.rows, func(row Claimed) bool { return row.Attempt == 1 }) {
-			took = 0 // more leases may have expired, and a cooldown would delay each batch of them
+			took = min(took, cursor.SlowClaim) // more leases may have expired, and a longer cooldown would delay each batch of them
 		}
 	}
 	c.scan.Finish(c.pos, took, len(c.rows) > 0, time.Now())

@@ -33,6 +33,8 @@ const (
 	// searchCooldown is the cooldown after a search of the whole backlog, as a multiple of the search's
 	// duration. It limits such searches to 5% of one connection's time.
 	searchCooldown = 20
+	// SlowClaim is the duration of a full claim whose cooldown equals [FullEvery].
+	SlowClaim = FullEvery / searchCooldown
 	// maxSearchCooldown caps that cooldown, because a search can also be slow for unrelated reasons.
 	maxSearchCooldown = 10 * time.Second
 	// sparseFor is how long claims find ordering keys by due time, after a scan of the keys has found
