@@ -15,7 +15,12 @@ type periodFigure struct {
 	recovery target // for the ratio of the end to the phase before the snapshot
 }
 
-func (f periodFigure) format(p period) string { return fmt.Sprintf("%.*f", f.decimals, f.of(p)) }
+func (f periodFigure) format(p period) string {
+	if p.Messages == 0 && f.of(p) == 0 { // a stall must not look like a latency of 0
+		return "–"
+	}
+	return fmt.Sprintf("%.*f", f.decimals, f.of(p))
+}
 
 var (
 	recoveryGoal = atMost(1.25)
@@ -131,6 +136,8 @@ func writeBesideRiver(out io.Writer, ours, river sustainedResult) {
 			ratio, verdict := judgeRatio(f.of(a), f.of(b), goal)
 			if min(a.Messages, b.Messages) < fewest {
 				verdict = "too few messages"
+			} else if max(ours.Unsent, river.Unsent) > ours.Rate {
+				verdict = "a side did not reach the rate"
 			}
 			writeCells(out, f.name, phase, f.format(a), f.format(b), ratio, verdict)
 		}
