@@ -27,7 +27,7 @@ import (
 
 func publishDead(outbox message.Publisher, topic string) middleware.DeadHook {
 	return func(ctx context.Context, dead inbox.Dead) error {
-		letter := message.NewMessageWithContext(ctx, watermill.NewUUID(), dead.Payload)
+		letter := message.NewMessageWithContext(ctx, watermill.NewULID(), dead.Payload)
 		letter.Metadata.Set("consumer", dead.Consumer)
 		letter.Metadata.Set("original_id", dead.MessageID)
 		letter.Metadata.Set("error", inbox.Clean(dead.Error, 1000))
