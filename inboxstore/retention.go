@@ -150,7 +150,12 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 	if err != nil || len(keys) == 0 {
 		return 0, err
 	}
-	return int64(len(keys)), s.deleteRelated(ctx, messageList(keys))
+	for part := range slices.Chunk(keys, s.sql.maxList) {
+		if err := s.deleteRelated(ctx, messageList(part)); err != nil {
+			return 0, err
+		}
+	}
+	return int64(len(keys)), nil
 }
 
 // deleteInboxRows deletes a chunk of inbox rows and returns their keys. It also disables table scans

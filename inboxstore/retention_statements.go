@@ -2,7 +2,9 @@ package inboxstore
 
 import (
 	"context"
+	"math"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/purge"
@@ -20,6 +22,7 @@ type purgeStatements struct {
 	// nil if the dialect cannot strip rows.
 	lockStored func(ctx context.Context, tx optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error
 	related    []listStatement // delete the other rows of messages whose inbox rows are deleted
+	maxList    int             // of messages in one such statement
 
 	deleteInbox                            bool
 	purgeNumbers, hasAgeIndex, beforePurge string
@@ -45,6 +48,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		db: db, deleteInbox: db.Has("delete_inbox"), purgeNumbers: older.Choose("purge_numbers"),
 		hasAgeIndex: db.Choose("has_age_index"), beforePurge: older.Choose("before_purge"),
 		copies: db.Choose("copies"), listCopies: older.Choose("list_copies"),
+		maxList: math.MaxInt,
 		related: []listStatement{
 			either("delete_related", "purge_rest"),
 			either("delete_retries", "purge_waiting", rowformat.RetrySuffix),
@@ -54,6 +58,9 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 			return c.Delete(ctx, db, "delete_stored", c.From.Seq, state)
 		},
 		deleteFailures: func(ctx context.Context, c *purge.Chunk) (int64, error) { return c.Delete(ctx, db, "delete_failures") },
+	}
+	if older.Work().Dialect().Name == dialect.MySQL.Name {
+		p.maxList = 250 // each connection of the driver retains a buffer for its largest statement
 	}
 	if !db.Has("delete_stored") {
 		p.deleteStored = func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
