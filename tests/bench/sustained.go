@@ -97,7 +97,7 @@ func measureSustained(ctx context.Context, s settings, chosen []sustainedSide, o
 	if err != nil {
 		return err
 	}
-	found = slices.DeleteFunc(found, func(f fact) bool { return f.Name == "rounds" || f.Name == "RabbitMQ" })
+	found = slices.DeleteFunc(found, func(f fact) bool { return slices.Contains([]string{"rounds", "scale", "RabbitMQ", "Kafka"}, f.Name) })
 	maxima := map[string]float64{}
 	var results []sustainedResult
 	for _, side := range chosen {

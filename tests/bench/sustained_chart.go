@@ -49,7 +49,7 @@ func drawSustained(path string, results []sustainedResult) error {
 	whole.Fill(whole.Path())
 
 	panels := [][]*plot.Plot{
-		{timePanel("Latency, p99 (ms)", p99Figure, true, results), timePanel("Backlog (messages)", backlogFigure, true, results)},
+		{timePanel("Latency, p99 (ms)", p99Figure, true, results), timePanel("Backlog (messages)", backlogFigure, false, results)},
 		{timePanel("Database CPU per message (µs)", cpuFigure, false, results), timePanel("Tables and indexes (MB)", sizeFigure, false, results)},
 	}
 	tiles := draw.Tiles{Rows: 2, Cols: 2, PadX: 24, PadY: 12, PadTop: 8, PadBottom: 10, PadLeft: 8, PadRight: 12}
@@ -101,6 +101,7 @@ func timePanel(title string, f periodFigure, logarithmic bool, results []sustain
 	p.X.Min, p.X.Max, p.X.Tick.Marker = 0, s.Duration.Minutes(), minutes
 	if !logarithmic || p.Y.Max <= 0 {
 		p.Y.Min, p.Y.Max = 0, max(1, p.Y.Max*1.1)
+		p.Y.Tick.Marker = wholeTicks(p.Y.Max)
 		return p
 	}
 	low, high := int(math.Floor(math.Log10(p.Y.Min))), int(math.Floor(math.Log10(p.Y.Max)))+1
@@ -109,6 +110,18 @@ func timePanel(title string, f periodFigure, logarithmic bool, results []sustain
 	}
 	p.Y.Min, p.Y.Max, p.Y.Scale, p.Y.Tick.Marker = math.Pow10(low), math.Pow10(high), plot.LogScale{}, decades
 	return p
+}
+
+// wholeTicks labels round numbers from 0 to top. The default ticks can have only two labels.
+func wholeTicks(top float64) (ticks plot.ConstantTicks) {
+	step := math.Pow10(int(math.Log10(top)))
+	if top < 3*step && step > 1 {
+		step /= 2
+	}
+	for at := 0.0; at <= top; at += step {
+		ticks = append(ticks, plot.Tick{Value: at, Label: strconv.Itoa(int(at))})
+	}
+	return ticks
 }
 
 func sideSeries(i int, points plotter.XYs) (*plotter.Line, *plotter.Scatter) {
