@@ -164,9 +164,9 @@ SELECT o.tenant_id, o.due_at, o.seq, o.ordering_key {by_due} AND {1} ORDER BY o.
 {first_row o.tenant_id > w.tenant_id AND o.due_at >= {marked_due m.others} AND {1}}
 
 -- Returns the tenants of the $3 unclaimed rows that became due last, newest first, whether each row can start,
--- and its mark. As in tenants_marked, a tenant with over 16 rows is not checked. $4 is the due time of a mark.
+-- and its mark. $4 is the due time of a mark. If $5 is true, a tenant with over 16 rows is not checked, as in tenants_marked.
 -- name: newest_marked
-SELECT o.tenant_id, count(*) OVER (PARTITION BY o.tenant_id) > 16 OR {is_first}, {mark_of o} FROM (
+SELECT o.tenant_id, $5::boolean AND count(*) OVER (PARTITION BY o.tenant_id) > 16 OR {is_first}, {mark_of o} FROM (
     (SELECT seq, tenant_id, ordering_key, attempt, due_at FROM inbox_stored
      WHERE consumer = $1::text AND state = 'accepted' AND ordering_key IS NULL AND due_at BETWEEN {marked_due $4} AND {at $2}
      ORDER BY due_at DESC, seq DESC LIMIT $3::int)

@@ -98,7 +98,7 @@ func (s *search) run(ctx context.Context) error {
 // listTenants sets next and shortcuts.
 func (s *search) listTenants(ctx context.Context) error {
 	if s.caughtUp { // unlike the list of tenants, this reads no index pages of idle tenants
-		if newest, err := s.readNewest(ctx); err != nil || len(newest) < s.budget.tenants {
+		if newest, err := s.readNewest(ctx, true); err != nil || len(newest) < s.budget.tenants {
 			s.listAll(newest)
 			return err
 		}
@@ -108,7 +108,7 @@ func (s *search) listTenants(ctx context.Context) error {
 		s.listAll(first)
 		return err
 	}
-	newest, err := s.readNewest(ctx)
+	newest, err := s.readNewest(ctx, false)
 	if err != nil || len(newest) < s.budget.tenants { // these are all due rows
 		s.listAll(newest)
 		return err

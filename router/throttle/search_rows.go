@@ -40,13 +40,13 @@ func (s *search) readTenants(ctx context.Context, from string) ([]entry, error) 
 	return page, err
 }
 
-// readNewest returns the tenants of the rows that became due last.
-func (s *search) readNewest(ctx context.Context) ([]entry, error) {
+// readNewest returns the tenants of the rows that became due last. If roughly is true, a blocked row can count as ready.
+func (s *search) readNewest(ctx context.Context, roughly bool) ([]entry, error) {
 	statement, marked := s.statement("newest")
 	if !marked {
 		return s.entries(ctx, statement, marked, s.budget.tenants)
 	}
-	newest, err := s.entries(ctx, statement, marked, s.budget.tenants, s.marks.earliest())
+	newest, err := s.entries(ctx, statement, marked, s.budget.tenants, s.marks.earliest(), roughly)
 	if err == nil && s.marksTenants && len(newest) < s.budget.tenants {
 		s.marks.listedDue(newest, s.now)
 	}

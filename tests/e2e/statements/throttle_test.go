@@ -68,8 +68,7 @@ func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
 				}
 			})
 			check("newest", func(tx transaction) {
-				unchecked := func(r row) bool { return tx.Engine == "postgres" && len(of(r.tenant, due)) > 16 }
-				requireSame(tx.t, each(due, func(r row) string { return r.tenant + ":" + bit[ready(r) || unchecked(r)] }), tx.search("newest", 2, queue, now, 1000))
+				requireSame(tx.t, each(due, func(r row) string { return r.tenant + ":" + bit[ready(r)] }), tx.search("newest", 2, queue, now, 1000))
 			})
 			check("oldest", func(tx transaction) {
 				want := each(of("t03", due), func(r row) string { return fmt.Sprint(r.seq, ":", bit[ready(r)]) })
