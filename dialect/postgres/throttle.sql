@@ -174,7 +174,7 @@ SELECT o.tenant_id, $5::boolean AND count(*) OVER (PARTITION BY o.tenant_id) > 1
     (SELECT seq, tenant_id, ordering_key, attempt, due_at FROM inbox_stored AS k
      WHERE consumer = $1::text AND state = 'accepted' AND {open_keyed k} AND {free_at k} BETWEEN {marked_due $4} AND {at $2}
      ORDER BY {free_at k} DESC LIMIT $3::int)) AS o
-ORDER BY o.due_at DESC LIMIT $3::int;
+ORDER BY o.due_at DESC, o.seq DESC LIMIT $3::int;
 
 -- Returns the $4 oldest due, unclaimed rows of the tenant $3, in order: sequence number, and whether the row can start.
 -- $5 and $6 are the mark. At most $7 rows with an ordering key count as able to start, because each such check
