@@ -27,7 +27,7 @@ type Dialect struct {
 	// SQL holds the statement files. Each statement follows a line "-- name: NAME" and uses the
 	// default table names; see [Names].
 	//
-	// For the required and optional files, see ARCHITECTURE.md#effects-of-missing-sql.
+	// For the required and optional files, see dialect/README.md#effects-of-missing-sql.
 	SQL fs.FS
 	// Migrations holds the numbered migrations in goose's format.
 	Migrations fs.FS

@@ -142,12 +142,11 @@ func TestD4_NamesAreUniqueInAStore(t *testing.T) {
 
 // The comment of Dialect.SQL sends authors of custom dialects to this section for the list of files.
 func TestD4_EveryFileIsExplained(t *testing.T) {
-	text, err := os.ReadFile("../ARCHITECTURE.md")
+	text, err := os.ReadFile("README.md")
 	require.NoError(t, err)
-	_, section, found := strings.Cut(string(text), "\n### Effects of missing SQL\n")
-	require.True(t, found, "ARCHITECTURE.md lacks the section")
+	_, section, found := strings.Cut(string(text), "\n## Effects of missing SQL\n")
+	require.True(t, found, "dialect/README.md lacks the section")
 	section, _, _ = strings.Cut(section, "\n## ")
-	section, _, _ = strings.Cut(section, "\n### ")
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		files, err := fs.Glob(d.SQL, "*.sql")
 		require.NoError(t, err)

@@ -49,7 +49,9 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 			declared[m[1]] = true
 		}
 	}
-	for document, atLeast := range map[string]int{"tests/README.md": 500, "CONTRIBUTING.md": 1, "ARCHITECTURE.md": 0} {
+	for document, atLeast := range map[string]int{
+		"tests/INDEX.md": 500, "tests/README.md": 1, "CONTRIBUTING.md": 1, "ARCHITECTURE.md": 0, "RELEASING.md": 0, "dialect/README.md": 0,
+	} {
 		text, err := os.ReadFile(filepath.Join(root, document))
 		require.NoError(t, err)
 		named := regexp.MustCompile("`((?:Test|Fuzz|Example|[A-D][0-9]+_)[A-Za-z0-9_]*)`").FindAllStringSubmatch(string(text), -1)
@@ -64,7 +66,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs/guarantees.md"))
 	require.NoError(t, err)
-	index, err := os.ReadFile(filepath.Join(root, "tests/README.md"))
+	index, err := os.ReadFile(filepath.Join(root, "tests/INDEX.md"))
 	require.NoError(t, err)
 	promises, tests := string(page), string(index)
 	numbers := func(text, pattern string) (all []string) {
@@ -74,7 +76,9 @@ func TestGuaranteesCoverEveryStatement(t *testing.T) {
 		return all
 	}
 	promised := numbers(promises, `(?m)^### ([A-F][0-9]+) `)
-	require.Equal(t, promised, numbers(tests, "(?m)^\\| ([A-F][0-9]+) \\| `(?:Test|[A-D][0-9])"))
+	const heading = `(?m)^### ([A-F][0-9]+ .*)`
+	require.Equal(t, numbers(promises, heading), numbers(tests, heading+"\n\n- `(?:Test|[A-D][0-9])"),
+		"tests/INDEX.md needs each guarantee's heading, followed by a list of tests")
 	proved := 0
 	for path, text := range tree(t, "_test.go") {
 		for _, m := range regexp.MustCompile(`(?m)^func (?:Test|Fuzz)((?:[A-F][0-9]+_)+)`).FindAllStringSubmatch(text, -1) {

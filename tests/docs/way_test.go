@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -14,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every step of the message flow names an existing file, and functions or types that it declares.
+// Every step of the message flow is in the figure, and names a file and its functions or types.
 func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
 	require.NoError(t, err)
@@ -27,16 +28,37 @@ func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	require.Greater(t, len(steps), 10)
 	for _, step := range steps {
 		assert.Regexp(t, `\b`+step[1]+` \w`, figure, "the figure lacks a step of the listing")
-		assert.NotEmpty(t, places(step[0]), "step %s names no file and function", step[1])
+		assert.NotEmpty(t, places(".", step[0]), "step %s names no file and function", step[1])
 	}
-	notes, err := os.ReadFile(filepath.Join(root, "CONTRIBUTING.md"))
+}
+
+// Every name in the figure has a link to its file, which TestLinkedNamesAreDeclared checks.
+func TestPathOfAStoredMessageIsInTheCode(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
 	require.NoError(t, err)
-	named := places(string(text) + string(notes)) // includes the links outside the table of steps
-	require.Greater(t, len(named), len(steps))
-	for _, place := range named {
-		declared := declarations(t, place.file)
-		for _, name := range place.names {
-			assert.Contains(t, declared, name, "ARCHITECTURE.md or CONTRIBUTING.md looks for it in %s", place.file)
+	_, section, found := strings.Cut(string(text), "\n### A stored message\n")
+	require.True(t, found)
+	section, _, _ = strings.Cut(section, "\n#")
+
+	var linked []string
+	for _, place := range places(".", section) {
+		linked = append(linked, place.names...)
+	}
+	figure := strings.TrimPrefix(codeBlock.FindString(section), "```text")
+	steps := regexp.MustCompile(`\w+`).FindAllString(figure, -1)
+	require.Greater(t, len(steps), 5)
+	assert.Subset(t, linked, steps)
+}
+
+// A Go file declares the names that follow a link to it.
+func TestLinkedNamesAreDeclared(t *testing.T) {
+	for page, atLeast := range map[string]int{"ARCHITECTURE.md": 30, "dialect/README.md": 1, "CONTRIBUTING.md": 0, "RELEASING.md": 0} {
+		text, err := os.ReadFile(filepath.Join(root, page))
+		require.NoError(t, err)
+		named := places(path.Dir(page), string(text))
+		require.GreaterOrEqual(t, len(named), atLeast, page)
+		for _, place := range named {
+			assert.Subset(t, declarations(t, place.file), place.names, "%s links to %s", page, place.file)
 		}
 	}
 }
@@ -47,9 +69,10 @@ type place struct {
 	names []string
 }
 
-func places(text string) (found []place) {
-	for _, m := range regexp.MustCompile("\\[([\\w/]+\\.go)\\]\\(([\\w/]+\\.go)\\) (`\\w+`(?:, `\\w+`)*)").FindAllStringSubmatch(text, -1) {
-		if m[1] != m[2] {
+// places returns the places in the text of a page in dir. A link's text is its path from the root.
+func places(dir, text string) (found []place) {
+	for _, m := range regexp.MustCompile("\\[([\\w/]+\\.go)\\]\\(([\\w/.]+\\.go)\\) (`\\w+`(?:, `\\w+`)*)").FindAllStringSubmatch(text, -1) {
+		if m[2] = path.Join(dir, m[2]); m[1] != m[2] {
 			m[2] = m[1] + " or " + m[2] // an invalid path, so that the mismatch fails the test
 		}
 		found = append(found, place{m[2], strings.Split(strings.ReplaceAll(m[3], "`", ""), ", ")})
