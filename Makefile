@@ -8,6 +8,7 @@ help: ## Print this list
 
 .PHONY: demo
 demo: ## Handle orders while killing processes, with and without the inbox; needs no server
+	@echo "make demo: compiling the demo. A first run also downloads its dependencies, and can take about two minutes."
 	go run ./examples/orders
 
 .PHONY: console
