@@ -13,7 +13,9 @@
 // calls Do around each handler, so a handler needs only Tx.
 //
 // [Ambient] returns a *sql.DB that finds the transaction in each call's context. Existing repositories
-// and ORMs then need no change.
+// and ORMs then join the transaction, and their Commit no longer commits. A mutex or session lock around
+// it therefore ends too early, and concurrent handlers can spend a balance twice. Use [DryRun] to find
+// the calls that would behave differently, and see docs/repositories.md#what-changes.
 //
 // A nested Do runs in a savepoint. [UnitOfWork.Join] runs a function in a savepoint of a
 // transaction that the caller owns.
