@@ -53,11 +53,13 @@
 //   - [Batch] passes several messages to a batch handler in one call.
 //   - [Leased] runs a handler outside any transaction, for example to call a remote service.
 //
-// [Chain] does not support these three. Use a separate router, add the other middlewares in the
-// order of internal/consume/pipeline/pipeline.go, and wrap the handler function. On such a router, msg.Ack
-// takes effect before the commit, and an error reply of package requestreply does not roll back the
-// handler's writes. The reply is published. So are the handler's other messages, except under
-// Leased with [LeasedConfig.Outbox].
+// [Chain] does not support these three. Use a separate router, and wrap the handler function. Add
+// the other middlewares that you need in this order, outermost first: [Telemetry], [Attempts],
+// [DeadLetter], [Interrupted], [Retry], [ShortErrors], [Recover], and then your own.
+//
+// On such a router, msg.Ack takes effect before the commit, and an error reply of package requestreply
+// does not roll back the handler's writes. The reply is published. So are the handler's other messages,
+// except under Leased with [LeasedConfig.Outbox].
 //
 // Middlewares that are assembled without Chain ignore a pause of the consumer.
 //
