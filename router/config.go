@@ -30,7 +30,7 @@ import (
 // IDs with SubscriberConfig.MessageID. If a wrapper changes the ID in Bury, the hook runs once per
 // changed ID, and the store cannot recognize separate rows of one message.
 //
-// docs/limits.md#store-wrappers lists the wrappers that need no Unwrap method.
+// docs/unusual-setups.md#store-wrappers lists the wrappers that need no Unwrap method.
 type Inbox interface {
 	middleware.BatchStore
 	middleware.LeaseStore
@@ -137,9 +137,12 @@ type Config struct {
 	// messages stored with [inboxstore.Store.Accept]. It applies only to handlers with an inbox.
 	// Defaults to [Auto], which is on.
 	EnableAccepted Switch
-	// Accepted configures the subscriber that delivers messages from the inbox tables. Its Consumer must
-	// be empty. Its Poll defaults to 5 seconds. Its CloseTimeout, Logger and MeterProvider default to the
-	// router's. For its Workers, see docs/handlers.md#concurrency.
+	// Accepted configures the delivery of messages from the inbox tables, for handlers on a broker or a
+	// throttled subscriber. A subscriber from [inboxstore.NewSubscriber] keeps its own settings; see
+	// docs/durable-inbox.md#where-configaccepted-applies.
+	//
+	// Accepted.Consumer must be empty. Poll defaults to 5 seconds. CloseTimeout, Logger and MeterProvider
+	// default to the router's. For Workers, see docs/handlers.md#concurrency.
 	//
 	// If Retry.Pauses and Retry.MaxAttempts are both unset, setting Accepted.MinRetry or
 	// Accepted.MaxRetry selects an exponential backoff for messages stored with

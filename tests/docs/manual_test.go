@@ -50,10 +50,10 @@ func TestGuidesHaveNoReleaseHistory(t *testing.T) {
 	history := regexp.MustCompile(`(?i)\b(earlier|older|old|previous|former|past)\s+releases?\b|\b(formerly|since\s+release)\b`)
 	hash := regexp.MustCompile("[ `(/]([0-9a-f]{7,40})[\\s`).,]")
 	for name, text := range writtenPages(t) {
-		if name == "formats.md" || name == "upgrade-notes.md" { // these identify untagged releases by their commits
+		if name == "upgrade-notes.md" { // this page identifies untagged releases by their commits
 			continue
 		}
-		if name != "upgrading.md" && name != "guarantees.md" { // these describe compatibility between releases
+		if name != "upgrading.md" && name != "guarantees.md" && name != "formats.md" { // these describe compatibility between releases
 			assert.Empty(t, history.FindAllString(text, -1), "%s: move release history to docs/upgrade-notes.md", name)
 		}
 		for _, m := range hash.FindAllStringSubmatch(text, -1) {

@@ -2,6 +2,7 @@ package docs
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -30,4 +31,17 @@ func TestEveryWarningIsClassified(t *testing.T) {
 		"declare a warning about an unsafe setup as a logline.Risk or logline.Advisory; list an incident or a hint in testdata/harmless_warnings.txt")
 	slices.Sort(risks)
 	assert.Equal(t, risks, logline.RiskEvents, "update internal/base/logline/risk_events.go")
+}
+
+// A reader of limits.md relies on Config.Strict for the setups that the page calls rejected.
+func TestRejectedSetupsAreRisks(t *testing.T) {
+	levels := map[string]string{}
+	for _, line := range declaredLogLines(t) {
+		levels[line.event] = line.level
+	}
+	rejected := regexp.MustCompile(`\[[Rr]ejected\]\(reference/log-events\.md#(\w+_\w+)\)`).FindAllStringSubmatch(manual(t)["limits.md"], -1)
+	require.NotEmpty(t, rejected)
+	for _, m := range rejected {
+		assert.Equal(t, "risk", levels[m[1]], m[1])
+	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 )
 
-// These tests confirm the warnings of docs/limits.md for the dependency versions in go.mod. If a test fails after an
+// These tests confirm the warnings of docs/transports.md for the dependency versions in go.mod. If a test fails after an
 // upgrade, its warning can be removed.
 
 func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {

@@ -344,7 +344,7 @@ func (m *fillMachine) check(t fillT) {
 	defer m.mu.Unlock()
 	for i, write := range m.commits {
 		event, isHook := strings.CutPrefix(write, "hook ")
-		if hasID := m.hasUUID || !m.split; isHook && !hasID { // see docs/limits.md#retries
+		if hasID := m.hasUUID || !m.split; isHook && !hasID { // see docs/limits.md#dead-hooks
 			continue
 		}
 		require.NotContains(t, m.commits[:i], write, "committed twice")

@@ -251,7 +251,7 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 		do          step
 		rows        int  // of the message in inbox_stored, after the commit
 		slow        bool // Erase first waits for the caller's lock
-		gap         bool // locks a gap among the attempts or pauses; see docs/limits.md#repeatable-read-and-serializable
+		gap         bool // locks a gap among the attempts or pauses; see docs/unusual-setups.md#repeatable-read-and-serializable
 		mariaDBOnly bool // MySQL locks the gap of the row that the failed INSERT had added
 	}{
 		{name: "accept", do: accept(plain, inboxstore.Accepted), rows: 1},

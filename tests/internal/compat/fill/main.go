@@ -1,6 +1,6 @@
 // Command fill fills an empty database with messages in every state, through the library's API, and prints it as SQL.
 // Run it at a release commit to generate the files in tests/compat/testdata, which every later release must open.
-// Each directory there is named after the release that filled it; see docs/formats.md#storage-formats.
+// Each directory there is named after the release that filled it; see docs/upgrade-notes.md#formats-by-commit.
 //
 //	go run ./tests/internal/compat/fill sqlite > schema-1.sqlite.sql
 //	go run ./tests/internal/compat/fill postgres://… > schema-1.postgres.sql   # needs pg_dump
