@@ -1,0 +1,101 @@
+package postgres_test
+
+import (
+	"database/sql"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// recipeService runs a recipe on two replicas. It has no forwarder, so the test decides when and
+// where each outbox message is delivered.
+type recipeService struct {
+	t        *testing.T
+	pool     *sqlx.DB
+	db       *sql.DB
+	work     *uow.UnitOfWork
+	events   message.Publisher
+	replicas [2]fake.Subscriber
+}
+
+func newRecipeService(t *testing.T, schema string, add func(*recipeService, *router.Router, message.Subscriber)) *recipeService {
+	pool := fixture.NewPostgres(t)
+	pool.MustExec(schema)
+	work := uow.New(uow.SQL(pool.DB), dialect.Postgres)
+	s := &recipeService{t: t, pool: pool, db: uow.Ambient(work), work: work, events: outboxstore.New(work).Publisher()}
+	t.Cleanup(func() { require.NoError(t, s.db.Close()) })
+	for i := range s.replicas {
+		r, err := router.New(router.Config{
+			Inbox: inboxstore.New(work), Strict: true, AcceptWarnings: []string{"database_can_lose_messages", "ordering_unknown"},
+		}, watermill.NopLogger{})
+		require.NoError(t, err)
+		s.replicas[i] = make(fake.Subscriber, 100)
+		add(s, r, s.replicas[i])
+		ended := inBackground(func() error { return r.Run(t.Context()) })
+		t.Cleanup(func() { require.NoError(t, <-ended) })
+		awaitValue(t, r.Running())
+	}
+	return s
+}
+
+type outboxRow struct {
+	ID, Payload string
+	Due         time.Time
+}
+
+// outbox returns a topic's messages, oldest first.
+func (s *recipeService) outbox(topic string) (rows []outboxRow) {
+	require.NoError(s.t, s.pool.Select(&rows, `SELECT message_id AS id, payload, due_at AS due
+		FROM outbox_messages WHERE topic = $1 ORDER BY seq`, topic))
+	return rows
+}
+
+func (s *recipeService) send(replica int, row outboxRow) (acked <-chan struct{}) {
+	msg := message.NewMessage(row.ID, []byte(row.Payload))
+	s.replicas[replica] <- msg
+	return msg.Acked()
+}
+
+// deliver sends each message to both replicas together, and waits for their acks.
+func (s *recipeService) deliver(rows ...outboxRow) {
+	for _, row := range rows {
+		first, second := s.send(0, row), s.send(1, row)
+		awaitValue(s.t, first)
+		awaitValue(s.t, second)
+	}
+}
+
+func (s *recipeService) awaitLockWait() {
+	require.Eventually(s.t, func() (waits bool) {
+		err := s.pool.Get(&waits, `SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`)
+		return err == nil && waits
+	}, time.Minute, 5*time.Millisecond)
+}
+
+func inBackground(run func() error) <-chan error {
+	ended := make(chan error, 1)
+	go func() { ended <- run() }()
+	return ended
+}
+
+func awaitValue[T any](t *testing.T, values <-chan T) (value T) {
+	t.Helper()
+	select {
+	case value = <-values:
+	case <-time.After(time.Minute):
+		t.Fatal("timed out")
+	}
+	return value
+}
