@@ -74,7 +74,8 @@ func (c *cell) step(fn func(*cell)) {
 	}
 }
 
-// run tells the story and checks its outcome. It returns false if the message should have shared a transaction, but did not.
+// run tells the story and checks its outcome. It returns false if the message should have shared a transaction, but did not,
+// or if it timed out before its handler stalled.
 func (c *cell) run() bool {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer func() {
@@ -117,7 +118,7 @@ func (c *cell) run() bool {
 	tookMode := c.checkEvidence()
 	c.step(c.scenario.then)
 	require.Equal(c.t, c.want(), c.outcome())
-	return tookMode
+	return tookMode && (!c.shortTimeouts || len(c.stalled) > 0)
 }
 
 func (c *cell) checkEvidence() (tookMode bool) {
@@ -184,9 +185,20 @@ func (c *cell) query(statement string) (column []string) {
 	return column
 }
 
-func (c *cell) outcome() outcome {
-	for c.settle(); c.shortTimeouts && c.retryNow(c.extras...) > 0; {
+// retryExtras retries the healthy messages that a short timeout has failed. Only the first retry has that timeout,
+// so that a busy machine cannot use up their attempts.
+func (c *cell) retryExtras() {
+	for c.retryNow(c.extras...) > 0 {
 		c.settle()
+		c.stopAll()
+		c.config.Accepted.HandleTimeout = backoff // also extends a retry's ack deadline
+		c.start()
+	}
+}
+
+func (c *cell) outcome() outcome {
+	if c.settle(); c.shortTimeouts {
+		c.retryExtras()
 	}
 	c.stopAll()
 	story := func(ids []string) string {

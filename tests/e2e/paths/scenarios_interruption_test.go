@@ -29,12 +29,15 @@ var interruptionScenarios = []scenario{
 		want: outcome{states: "a retrying(1)"},
 	},
 	{
-		name: "B12 handler exceeds HandleTimeout", handler: always[action](stallUnlessCanceled),
-		given: func(c *cell) { c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, true },
-		running: func(c *cell) {
-			if time.Sleep(2 * timeout); c.want().effects == "" {
-				c.settle() // a busy machine can delay the expected timeout
-			}
+		name: "B12 handler exceeds HandleTimeout",
+		given: func(c *cell) {
+			c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, true
+			c.script("a", always[action](func(h *call) error {
+				if c.want().effects != "" { // an expected timeout can be arbitrarily late on a busy machine
+					time.AfterFunc(2*timeout, c.finish)
+				}
+				return stallUnlessCanceled(h)
+			})...)
 		},
 		want: once(""),
 	},

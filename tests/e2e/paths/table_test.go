@@ -133,8 +133,8 @@ func runTable(t *testing.T, engine string, choose func([]coordinates) []coordina
 	})
 }
 
-// check runs a cell. Only the scheduler decides whether two messages share a transaction, so the cell is repeated until
-// they do. Every repetition must have the expected outcome.
+// check runs a cell. Only the scheduler decides whether two messages share a transaction, and whether a handler stalls
+// before a short timeout, so the cell is repeated until they do. Every repetition must have the expected outcome.
 func (at coordinates) check(t *testing.T, engine string) {
 	db := databases.Borrow(t, engine)
 	if !slices.ContainsFunc(db.Tables, func(name string) bool { return strings.Contains(name, "throttle") }) {
@@ -145,8 +145,8 @@ func (at coordinates) check(t *testing.T, engine string) {
 		if newCell(t, at, db, repetition).run() {
 			return
 		}
-		t.Log("no shared transaction; repeating")
+		t.Log("no shared transaction, or an early timeout; repeating")
 		require.NoError(t, db.Clear())
 	}
-	t.Fatal("the message never shared a transaction")
+	t.Fatal("the message never shared a transaction, or always timed out before its handler stalled")
 }
