@@ -70,8 +70,10 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 		t.Run(fmt.Sprint(test.size, " connections, ", test.handler), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pool := &countingPool{size: test.size}
+				// Shared and separate transactions need the same name, or the pool reserves a connection for a second consumer.
+				consumer := func(*message.Message) string { return "c" }
 				handle := middleware.Shared(uow.New(pool, dialect.SQLite), freshStore{}, middleware.SharedConfig{
-					Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
+					Inbox: middleware.InboxConfig{Consumer: consumer}, UnitOfWork: middleware.UnitOfWorkConfig{Consumer: consumer},
 				})(func(*message.Message) ([]*message.Message, error) {
 					time.Sleep(test.handler)
 					return nil, nil
