@@ -125,6 +125,14 @@ func TestRaceDetectorIsDroppedOnlyForListedPackages(t *testing.T) {
 	assert.Equal(t, []string{"-race", "-trimpath", "-gcflags=x", "-v", library + "/tests/e2e/inbox"}, commands[found.builds[library+"/tests/e2e/inbox"]].Args[6:])
 }
 
+func TestReleaseTestsFollowTheNoRaceList(t *testing.T) {
+	found, err := preRelease.list("../../..")
+	require.NoError(t, err)
+	commands := found.commands([]string{"-race"}, found.paths)
+	assert.NotContains(t, commands[found.builds[library+"/tests/e2e/paths"]].Args, "-race")
+	assert.Contains(t, commands[found.builds[library+"/tests/e2e/rabbitmq"]].Args, "-race")
+}
+
 func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 	commands := func(p plan) (described []string) {
 		found, err := p.list("../../..")
