@@ -62,10 +62,23 @@ func (s *recipeService) outbox(topic string) (rows []outboxRow) {
 	return rows
 }
 
+// send delivers a message to a replica. Like a broker, it redelivers after a nack.
 func (s *recipeService) send(replica int, row outboxRow) (acked <-chan struct{}) {
-	msg := message.NewMessage(row.ID, []byte(row.Payload))
-	s.replicas[replica] <- msg
-	return msg.Acked()
+	done := make(chan struct{})
+	go func() {
+		for s.t.Context().Err() == nil {
+			msg := message.NewMessage(row.ID, []byte(row.Payload))
+			s.replicas[replica] <- msg
+			select {
+			case <-msg.Acked():
+				close(done)
+				return
+			case <-msg.Nacked():
+			case <-s.t.Context().Done():
+			}
+		}
+	}()
+	return done
 }
 
 // deliver sends each message to both replicas together, and waits for their acks.

@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"errors"
 	"log"
 	"time"
 
@@ -18,33 +19,34 @@ const (
 	insertCooldown  = `INSERT INTO cooldowns VALUES ('provider', 0);`
 )
 
-// cooldown stops a handler on all replicas for the delay of its RetryAfter error, up to an hour.
-func cooldown(db *sqlx.DB, name string) message.HandlerMiddleware {
+// withCooldown stops a leased handler on all replicas for the delay of its RetryAfter error, up to an hour.
+func withCooldown(db *sqlx.DB, name string, handle message.NoPublishHandlerFunc) message.NoPublishHandlerFunc {
 	read := db.Rebind(`SELECT until_ms FROM cooldowns WHERE name = ?`)
 	extend := db.Rebind(`UPDATE cooldowns SET until_ms = ? WHERE name = ? AND until_ms < ?`)
-	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) {
-			ctx := msg.Context()
-			var until int64
-			err := db.GetContext(ctx, &until, read, name)
-			if err == nil && time.Now().UnixMilli() >= until {
-				produced, handlerErr := next(msg)
-				wait := min(middleware.RetryAfter(handlerErr), time.Hour)
-				if wait <= 0 {
-					return produced, handlerErr
-				}
-				until = time.Now().Add(wait).UnixMilli()
-				_, err = db.ExecContext(ctx, extend, until, name, until) // the latest end time wins
+	return func(msg *message.Message) error {
+		ctx := msg.Context()
+		var until int64
+		err := db.GetContext(ctx, &until, read, name)
+		if err == nil && time.Now().UnixMilli() >= until {
+			handlerErr := handle(msg)
+			wait := min(middleware.RetryAfter(handlerErr), time.Hour)
+			if wait <= 0 {
+				return handlerErr
 			}
-			if err != nil {
-				log.Printf("cooldown %s: %v", name, err)
-			}
-			msg.Nack() // retries the message; an error would use an attempt
-			return nil, nil
+			until = time.Now().Add(wait).UnixMilli()
+			_, err = db.ExecContext(ctx, extend, until, name, until) // the latest end time wins
 		}
+		if err != nil {
+			log.Printf("cooldown %s: %v", name, err)
+		}
+		if !msg.Nack() { // unlike an error, a nack retries the message without using an attempt
+			return errors.New("cooldown: the message is already acked; remove InstantAck and calls of Ack")
+		}
+		return nil
 	}
 }
 
-func addWithCooldown(r *router.Router, db *sqlx.DB, subscriber message.Subscriber, handle message.NoPublishHandlerFunc) {
-	r.AddConsumerHandler("charge", "charge", subscriber, handle).AddMiddleware(cooldown(db, "provider"))
+func addCharge(r *router.Router, db *sqlx.DB, subscriber message.Subscriber, charge message.NoPublishHandlerFunc) {
+	leased := router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
+	r.AddConsumerHandler("charge", "charge", leased, withCooldown(db, "provider", charge))
 }

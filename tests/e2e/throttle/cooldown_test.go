@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/cenkalti/backoff/v5"
 	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/assert"
@@ -20,8 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 )
-
-var cooldownModes = map[string]router.SubscriberConfig{"transactional": {}, "leased": {Mode: router.Leased}}
 
 // cooldownSite has the recipe's table, and a provider that records every call.
 type cooldownSite struct {
@@ -56,7 +55,7 @@ func (s *cooldownSite) until() time.Time {
 func (s *cooldownSite) expire() { s.exec(`UPDATE cooldowns SET until_ms = until_ms - 3600000`) }
 
 // start runs a replica on which a single failed attempt makes a message dead.
-func (s *cooldownSite) start(cfg router.SubscriberConfig) (deliveries *atomic.Int32, stop func()) {
+func (s *cooldownSite) start() (deliveries *atomic.Int32, stop func()) {
 	const delay = 20 * time.Millisecond
 	store, deliveries := s.newInbox(), new(atomic.Int32)
 	r, err := router.New(router.Config{
@@ -70,7 +69,7 @@ func (s *cooldownSite) start(cfg router.SubscriberConfig) (deliveries *atomic.In
 			return next(msg)
 		}
 	})
-	addWithCooldown(r, s.app, router.Configure(s.subscriber(store, throttle.Config{Workers: 1}), cfg), s.call)
+	addCharge(r, s.app, s.subscriber(store, throttle.Config{Workers: 1}), s.call)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
@@ -83,29 +82,24 @@ func (s *cooldownSite) start(cfg router.SubscriberConfig) (deliveries *atomic.In
 }
 
 func TestCooldownStopsAllReplicasAndSurvivesARestart(t *testing.T) {
-	t.Parallel()
-	for mode, cfg := range cooldownModes {
-		t.Run(mode, func(t *testing.T) {
-			onEachDatabase(t, func(t *testing.T, base *site) {
-				s := newCooldownSite(base)
-				s.failures <- backoff.RetryAfter(3600)
-				s.accept(envelopes("", "account", "a", 2))
-				for _, prefix := range []string{"b", "c"} {
-					first, stopFirst := s.start(cfg)
-					second, stopSecond := s.start(cfg)
-					s.await(func() bool { return first.Load()+second.Load() > 0 })
-					s.accept(envelopes("", "", prefix, 2))
-					s.await(func() bool { return first.Load() > 2 && second.Load() > 2 || len(s.started()) > 1 })
-					stopFirst()
-					stopSecond()
-					require.Equal(t, []string{"a0"}, s.started())
-				}
-				s.start(cfg)
-				s.expire()
-				require.ElementsMatch(t, []string{"a0", "a0", "a1", "b0", "b1", "c0", "c1"}, s.awaitStarts(7))
-			})
-		})
-	}
+	onEachDatabase(t, func(t *testing.T, base *site) {
+		s := newCooldownSite(base)
+		s.failures <- backoff.RetryAfter(3600)
+		s.accept(envelopes("", "account", "a", 2))
+		for _, prefix := range []string{"b", "c"} {
+			first, stopFirst := s.start()
+			second, stopSecond := s.start()
+			s.await(func() bool { return first.Load()+second.Load() > 0 })
+			s.accept(envelopes("", "", prefix, 2))
+			s.await(func() bool { return first.Load() > 2 && second.Load() > 2 || len(s.started()) > 1 })
+			stopFirst()
+			stopSecond()
+			require.Equal(t, []string{"a0"}, s.started())
+		}
+		s.start()
+		s.expire()
+		require.ElementsMatch(t, []string{"a0", "a0", "a1", "b0", "b1", "c0", "c1"}, s.awaitStarts(7))
+	})
 }
 
 func TestCooldownEndsAutomaticallyAndKeepsTheOrder(t *testing.T) {
@@ -113,7 +107,7 @@ func TestCooldownEndsAutomaticallyAndKeepsTheOrder(t *testing.T) {
 	s := newCooldownSite(newSite(t, dialect.SQLite))
 	s.failures <- &backoff.RetryAfterError{Duration: 200 * time.Millisecond}
 	s.accept(envelopes("", "account", "a", 3))
-	s.start(router.SubscriberConfig{})
+	s.start()
 	require.Equal(t, []string{"a0", "a0", "a1", "a2"}, s.awaitStarts(4))
 }
 
@@ -131,8 +125,7 @@ func TestCooldownLeavesAnOperatorsPause(t *testing.T) {
 			require.True(t, changed)
 		}
 		h := routertest.New(t, router.Config{Inbox: s.inbox})
-		leased := router.Configure(s.subscriber(s.inbox, throttle.Config{}), router.SubscriberConfig{Mode: router.Leased})
-		addWithCooldown(h.Router, s.app, leased, func(msg *message.Message) error {
+		addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), func(msg *message.Message) error {
 			if len(s.started()) == 0 {
 				pause()
 			}
@@ -168,9 +161,9 @@ func TestCooldownKeepsTheLatestEndUpToAnHour(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, base *site) {
 		s := newCooldownSite(base)
 		reject := func(seconds int, duringCall func()) {
-			_, err := cooldown(s.app, "provider")(func(*message.Message) ([]*message.Message, error) {
+			err := withCooldown(s.app, "provider", func(*message.Message) error {
 				duringCall()
-				return nil, backoff.RetryAfter(seconds)
+				return backoff.RetryAfter(seconds)
 			})(message.NewMessage("a", nil))
 			require.NoError(t, err)
 		}
@@ -186,40 +179,67 @@ func TestCooldownKeepsTheLatestEndUpToAnHour(t *testing.T) {
 func TestCooldownUsesNoAttempt(t *testing.T) {
 	t.Parallel()
 	for _, source := range []string{"broker", "inbox"} {
-		for mode, cfg := range cooldownModes {
-			for _, destination := range []string{"table", "topic"} {
-				t.Run(source+"/"+mode+"/dead-letter "+destination, func(t *testing.T) {
-					s := newCooldownSite(newSite(t, dialect.SQLite))
-					settings := router.Config{Inbox: s.inbox, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Second}, MaxAttempts: 2}}
-					wantCalls := 3
-					if destination == "topic" {
-						settings.Retry, wantCalls = router.Retry{Tries: 1}, 2
-						settings.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: publishFunc(nil)} // the harness replaces the publisher
-					}
-					h := routertest.New(t, settings)
-					s.failures <- backoff.RetryAfter(3600)
-					s.failures <- errUnavailable
-					if source == "broker" {
-						addWithCooldown(h.Router, s.app, router.Configure(h.Subscriber, cfg), s.call)
-						_ = h.Deliver(consumer, message.NewMessage("a0", nil)) // reports the nack
-					} else {
-						addWithCooldown(h.Router, s.app, router.Configure(s.subscriber(s.inbox, throttle.Config{}), cfg), s.call)
-						s.accept(envelopes("", "", "a", 1))
-					}
-					_ = h.Advance(time.Minute)
-					s.exec(`DELETE FROM cooldowns`) // makes the read fail
-					_ = h.Advance(10 * time.Minute)
-					require.Len(t, s.started(), 1)
-					require.Empty(t, h.Dead())
-					require.Empty(t, h.Published("dead"))
+		for _, destination := range []string{"table", "topic"} {
+			t.Run(source+"/dead-letter "+destination, func(t *testing.T) {
+				s := newCooldownSite(newSite(t, dialect.SQLite))
+				settings := router.Config{Inbox: s.inbox, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Second}, MaxAttempts: 2}}
+				wantCalls := 3
+				if destination == "topic" {
+					settings.Retry, wantCalls = router.Retry{Tries: 1}, 2
+					settings.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: publishFunc(nil)} // the harness replaces the publisher
+				}
+				h := routertest.New(t, settings)
+				s.failures <- backoff.RetryAfter(3600)
+				s.failures <- errUnavailable
+				if source == "broker" {
+					addCharge(h.Router, s.app, h.Subscriber, s.call)
+					_ = h.Deliver(consumer, message.NewMessage("a0", nil)) // reports the nack
+				} else {
+					addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), s.call)
+					s.accept(envelopes("", "", "a", 1))
+				}
+				_ = h.Advance(time.Minute)
+				s.exec(`DELETE FROM cooldowns`) // makes the read fail
+				_ = h.Advance(10 * time.Minute)
+				require.Len(t, s.started(), 1)
+				require.Empty(t, h.Dead())
+				require.Empty(t, h.Published("dead"))
 
-					s.exec(insertCooldown)
-					_ = h.Advance(20 * time.Minute)
-					require.Equal(t, destination == "topic", len(h.Published("dead")) == 1)
-					require.Len(t, s.started(), wantCalls, "another error follows the whole retry schedule")
-					require.Zero(t, s.until().UnixMilli(), "another error starts no cooldown")
-				})
-			}
+				s.exec(insertCooldown)
+				_ = h.Advance(20 * time.Minute)
+				require.Equal(t, destination == "topic", len(h.Published("dead")) == 1)
+				require.Len(t, s.started(), wantCalls, "another error follows the whole retry schedule")
+				require.Zero(t, s.until().UnixMilli(), "another error starts no cooldown")
+			})
 		}
+	}
+}
+
+// Either middleware can keep a nack from reaching the router.
+func TestCooldownLosesNoMessageBehindAMiddleware(t *testing.T) {
+	t.Parallel()
+	for name, outer := range map[string]message.HandlerMiddleware{
+		"InstantAck": middleware.InstantAck,
+		"copy": func(next message.HandlerFunc) message.HandlerFunc {
+			return func(msg *message.Message) ([]*message.Message, error) {
+				copied := msg.Copy()
+				copied.SetContext(msg.Context())
+				return next(copied)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newCooldownSite(newSite(t, dialect.SQLite))
+			h := routertest.New(t, router.Config{Inbox: s.inbox})
+			h.Router.AddMiddleware(outer)
+			addCharge(h.Router, s.app, h.Subscriber, s.call)
+			s.failures <- backoff.RetryAfter(3600)
+			for _, id := range []string{"a", "b"} {
+				require.Error(t, h.Deliver(consumer, message.NewMessage(id, nil)))
+			}
+			s.expire()
+			require.NoError(t, h.Advance(time.Minute))
+			require.ElementsMatch(t, []string{"a", "a", "b"}, s.started())
+		})
 	}
 }
