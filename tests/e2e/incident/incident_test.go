@@ -7,6 +7,7 @@ package incident_test
 
 import (
 	"flag"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -19,7 +20,7 @@ import (
 
 var (
 	messages = flag.Int("incident.messages", 2000, "how many messages of the failing consumer wait or become dead")
-	phase    = flag.Duration("incident.phase", 3*time.Second, "how long the healthy phase and the hang last; a hung call times out after half of it")
+	phase    = flag.Duration("incident.phase", 3*time.Second, "the minimum duration of the healthy phase and of the hang; a hung call takes at least half of it")
 )
 
 func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
@@ -31,20 +32,26 @@ func TestA30_B7_E12_OneDependencyFails(t *testing.T) {
 	s := startService(t)
 	t.Log("database:", s.dsn)
 	stopOthers := s.loadOthers(t)
-	elapsed := func() { time.Sleep(*phase) }
 
 	s.measure(t, "warm-up", func() { time.Sleep(*phase / 3) })
-	healthy := s.measure(t, "healthy", elapsed)
+	s.measure(t, "healthy", func() { time.Sleep(*phase) })
 	s.dependency.Store(hangs)
 	published := make(chan error, 1)
 	go func() { published <- s.publishBilling(*messages) }()
-	hanging := s.measure(t, "calls hang", elapsed)
+	s.measure(t, "calls hang", func() {
+		elapsed := time.After(*phase)
+		s.requireProgressDuringHang(t)
+		<-elapsed
+	})
+	sentBefore, handledBefore := s.sent.Load(), s.handled.Load()
 	s.dependency.Store(fails)
-	failing := s.measure(t, "calls fail", func() {
+	s.measure(t, "calls fail", func() {
 		require.NoError(t, <-published)
 		s.await(t, *messages, "SELECT count(*) FROM inbox_stored")
 	})
-	require.GreaterOrEqual(t, min(hanging, failing), healthy/2, "throughput of the other consumers")
+	// On a saturated machine, the other consumers cannot keep up with their producers, but must keep up with billing.
+	demand := min(s.sent.Load()-sentBefore, int64(*messages))
+	require.GreaterOrEqual(t, s.handled.Load()-handledBefore, demand/2, "messages of the other consumers while calls fail")
 	t.Logf("dead: %d, retrying: %d", s.count(t, "SELECT count(*) FROM inbox_stored WHERE state = 'dead'"), s.count(t, "SELECT count(*) FROM inbox_stored WHERE state <> 'dead'"))
 	time.Sleep(*phase / 3) // for a look at the console
 
@@ -69,4 +76,16 @@ func TestA30_B7_E12_OneDependencyFails(t *testing.T) {
 		sent, s.log.lines.Load(), s.log.bytes.Load(), s.log.deadLines.Load(), s.log.deadBytes.Load(), s.peakHeap.Load()>>20)
 	require.EqualValues(t, *messages/2, s.log.deadLines.Load())
 	require.Less(t, int(s.log.lines.Load()-s.log.deadLines.Load()), 1000)
+}
+
+// requireProgressDuringHang checks that the other consumers work while billing's calls hold their connections. No call
+// times out until it returns.
+func (s *service) requireProgressDuringHang(t *testing.T) {
+	defer close(s.mayTimeOut)
+	require.Eventually(t, func() bool { return s.hung.Load() > 0 }, time.Minute, interval, "billing's calls hang")
+	overlaps := s.overlaps.Load()
+	latest := s.count(t, "SELECT coalesce(max(id::int), 0) FROM effects")
+	s.await(t, (consumers-1)*10, fmt.Sprintf("SELECT count(*) FROM effects WHERE id::int BETWEEN %d AND %d", latest+1, latest+10))
+	// Half of the other consumers' load needs two connections.
+	require.Eventually(t, func() bool { return s.overlaps.Load() > overlaps }, time.Minute, interval, "the other consumers run concurrently")
 }

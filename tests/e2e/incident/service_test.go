@@ -49,14 +49,20 @@ var errUnavailable = errors.New("payment provider: status 503")
 // service is one process with a failing consumer, billing, and healthy ones.
 type service struct {
 	dsn       string
+	prefix    string // of the queues, so that a rerun gets no messages of a failed run
 	admin     *sql.DB
 	publisher *rabbitmq.Publisher
 	stop      func()
 
 	dependency atomic.Int32
-	handled    atomic.Int64 // by the healthy consumers
+	hung       atomic.Int64  // the calls that have begun to hang
+	mayTimeOut chan struct{} // closed to let those calls time out
 	peakHeap   atomic.Uint64
 	log        logMeter
+
+	// These fields count only the healthy consumers.
+	sent, handled, running atomic.Int64
+	overlaps               atomic.Int64 // the handlers that began while another was running
 }
 
 func consumerName(i int) string {
@@ -67,7 +73,7 @@ func consumerName(i int) string {
 }
 
 func startService(t *testing.T) *service {
-	s := &service{dsn: servicetest.PostgresDSN(t)}
+	s := &service{dsn: servicetest.PostgresDSN(t), prefix: watermill.NewShortUUID() + "-", mayTimeOut: make(chan struct{})}
 	s.admin = openPool(t, s.dsn, 2)
 	require.NoError(t, migrate.Up(t.Context(), s.admin, dialect.Postgres))
 	_, err := s.admin.ExecContext(t.Context(), "CREATE TABLE effects (consumer text, id text)")
@@ -82,7 +88,7 @@ func startService(t *testing.T) *service {
 	for i := range consumers {
 		subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: broker}, logger)
 		require.NoError(t, err)
-		r.AddConsumerHandler(consumerName(i), consumerName(i), subscriber, s.handler(consumerName(i)))
+		r.AddConsumerHandler(consumerName(i), s.prefix+consumerName(i), subscriber, s.handler(consumerName(i)))
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
@@ -120,6 +126,10 @@ func (s *service) handler(consumer string) message.NoPublishHandlerFunc {
 		if consumer == "billing" {
 			return s.charge(msg.UUID)
 		}
+		if s.running.Add(1) > 1 {
+			s.overlaps.Add(1)
+		}
+		defer s.running.Add(-1)
 		time.Sleep(callTime)
 		return uow.AfterCommit(msg.Context(), func() { s.handled.Add(1) })
 	}
@@ -131,7 +141,9 @@ func (s *service) charge(id string) error {
 	case works:
 		return nil
 	case hangs:
+		s.hung.Add(1)
 		time.Sleep(*phase / 2)
+		<-s.mayTimeOut
 	}
 	err := fmt.Errorf("charge order %s: %w", id, errUnavailable)
 	if n, _ := strconv.Atoi(id); n%2 == 0 {
@@ -150,7 +162,7 @@ func (s *service) publishBilling(n int) error {
 		for i := first; i < min(n, first+100); i++ {
 			batch = append(batch, order(i))
 		}
-		if err := s.publisher.Publish("billing", batch...); err != nil {
+		if err := s.publisher.Publish(s.prefix+"billing", batch...); err != nil {
 			return err
 		}
 	}
@@ -161,14 +173,13 @@ func (s *service) publishBilling(n int) error {
 func (s *service) loadOthers(t *testing.T) (stop func() int) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var producers sync.WaitGroup
-	var sent atomic.Int64
 	for i := 1; i < consumers; i++ {
 		producers.Go(func() {
 			next := time.Now().Add(interval * time.Duration(i) / consumers)
 			for n := 0; ctx.Err() == nil; n, next = n+1, next.Add(interval) {
 				time.Sleep(time.Until(next))
-				if assert.NoError(t, s.publisher.Publish(consumerName(i), order(n))) {
-					sent.Add(1)
+				if assert.NoError(t, s.publisher.Publish(s.prefix+consumerName(i), order(n))) {
+					s.sent.Add(1)
 				}
 			}
 		})
@@ -176,14 +187,14 @@ func (s *service) loadOthers(t *testing.T) (stop func() int) {
 	stop = func() int {
 		cancel()
 		producers.Wait()
-		return int(sent.Load())
+		return int(s.sent.Load())
 	}
 	t.Cleanup(func() { stop() })
 	return stop
 }
 
-// measure runs a phase, and returns the messages per second of the healthy consumers. It also samples the heap.
-func (s *service) measure(t *testing.T, name string, run func()) float64 {
+// measure runs a phase, and logs the messages per second of the healthy consumers. It also samples the heap.
+func (s *service) measure(t *testing.T, name string, run func()) {
 	began, before := time.Now(), s.handled.Load()
 	ctx, cancel := context.WithCancel(t.Context())
 	var sampler sync.WaitGroup
@@ -206,7 +217,6 @@ func (s *service) measure(t *testing.T, name string, run func()) float64 {
 	}()
 	rate := float64(s.handled.Load()-before) / time.Since(began).Seconds()
 	t.Logf("%s: %s, %.0f messages/s of the other consumers, %d in the slowest second", name, time.Since(began).Round(time.Second), rate, slices.Min(append(perSecond, int64(rate))))
-	return rate
 }
 
 func (s *service) count(t *testing.T, query string) (n int) {
