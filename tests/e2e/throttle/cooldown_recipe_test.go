@@ -33,6 +33,7 @@ func withCooldown(db *sqlx.DB, name string, handle message.NoPublishHandlerFunc)
 			if wait <= 0 {
 				return handlerErr
 			}
+			log.Printf("cooldown %s: no calls for %v", name, wait)
 			until = time.Now().Add(wait).UnixMilli()
 			_, err = db.ExecContext(ctx, extend, until, name, until) // the latest end time wins
 		}
