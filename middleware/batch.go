@@ -125,7 +125,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	}
 	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, DefaultBatch)
 	cfg.Inbox.setDefaults()
-	cfg.UnitOfWork.setDefaults()
+	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
 	b := &batcher{
 		work: work, store: store, cfg: cfg, fn: fn,
 		inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: batchEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},

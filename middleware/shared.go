@@ -94,7 +94,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 	}
 	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, DefaultBatch)
 	cfg.Inbox.setDefaults()
-	cfg.UnitOfWork.setDefaults()
+	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
 		staging := next

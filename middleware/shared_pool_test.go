@@ -3,6 +3,7 @@ package middleware_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -33,6 +34,8 @@ type countingPool struct {
 
 func (p *countingPool) Validate() error { return nil }
 
+func (p *countingPool) Ping(context.Context) error { return nil }
+
 func (p *countingPool) Gate() *connpool.Gate {
 	return connpool.For(p, func(p *countingPool) connpool.Stats { return connpool.Stats{Size: p.size} })
 }
@@ -53,6 +56,8 @@ func (p *countingPool) Commit(context.Context) error {
 	return nil
 }
 
+func (p *countingPool) Rollback(ctx context.Context) error { return p.Commit(ctx) }
+
 // A21: a handler that waits for a remote database gets as many shared transactions as its pool
 // allows, and a fast handler gets few.
 func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
@@ -70,10 +75,8 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 		t.Run(fmt.Sprint(test.size, " connections, ", test.handler), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pool := &countingPool{size: test.size}
-				// Shared and separate transactions need the same name, or the pool reserves a connection for a second consumer.
-				consumer := func(*message.Message) string { return "c" }
 				handle := middleware.Shared(uow.New(pool, dialect.SQLite), freshStore{}, middleware.SharedConfig{
-					Inbox: middleware.InboxConfig{Consumer: consumer}, UnitOfWork: middleware.UnitOfWorkConfig{Consumer: consumer},
+					Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }},
 				})(func(*message.Message) ([]*message.Message, error) {
 					time.Sleep(test.handler)
 					return nil, nil
@@ -121,4 +124,40 @@ func TestA21_BacklogOfDuplicatesFillsTransactions(t *testing.T) {
 		all.Wait()
 		require.Less(t, pool.begun, 60)
 	})
+}
+
+// If a handler's shared and separate transactions had different names, the pool would reserve a connection for a second consumer.
+func TestA21_SharedAndSeparateTransactionsAreOneConsumer(t *testing.T) {
+	cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }}
+	fail := func() ([]*message.Message, error) { // moves the message to a separate transaction
+		time.Sleep(time.Millisecond)
+		return nil, errors.New("planned")
+	}
+	for name, build := range map[string]func(*uow.UnitOfWork) message.HandlerFunc{
+		"Shared": func(work *uow.UnitOfWork) message.HandlerFunc {
+			return middleware.Shared(work, freshStore{}, middleware.SharedConfig{Inbox: cfg})(func(*message.Message) ([]*message.Message, error) { return fail() })
+		},
+		"Batch": func(work *uow.UnitOfWork) message.HandlerFunc {
+			return middleware.Batch(work, freshStore{}, middleware.BatchConfig{Inbox: cfg}, func(context.Context, []*message.Message) ([]*message.Message, error) { return fail() })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pool := &countingPool{size: 4}
+				work := uow.New(pool, dialect.SQLite)
+				deliver := func(handle message.HandlerFunc) {
+					var all sync.WaitGroup
+					for i := range 50 {
+						all.Go(func() { _, _ = handle(message.NewMessageWithContext(t.Context(), fmt.Sprint(i), nil)) })
+					}
+					all.Wait()
+				}
+				deliver(build(work))
+
+				pool.peak = 0
+				deliver(middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Consumer: cfg.Consumer})(func(*message.Message) ([]*message.Message, error) { return fail() }))
+				require.Equal(t, 3, pool.peak, "the only consumer can use all connections except the spare one")
+			})
+		})
+	}
 }

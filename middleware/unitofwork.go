@@ -60,8 +60,8 @@ type UnitOfWorkConfig struct {
 	// Logger receives log lines about outages, transaction conflicts and timeouts. By default,
 	// only warnings about an unsafe setup are logged, with [log/slog].
 	Logger watermill.LoggerAdapter
-	// Consumer returns the consumer name for log lines. It has the same default as
-	// [InboxConfig.Consumer].
+	// Consumer returns the consumer name for log lines and for the consumer's share of the pool. It has
+	// the same default as [InboxConfig.Consumer]. In [Shared] and [Batch], it defaults to Inbox.Consumer.
 	Consumer func(*message.Message) string
 
 	weakIsolation *sync.Map // the consumers for which a weak isolation level was logged
@@ -76,6 +76,15 @@ func (c *UnitOfWorkConfig) setDefaults() {
 	if c.Consumer == nil {
 		c.Consumer = defaultConsumer
 	}
+}
+
+// setDefaultsFor also takes the consumer from cfg. A transaction of several messages has that name,
+// and the pool would count a second name as a second consumer.
+func (c *UnitOfWorkConfig) setDefaultsFor(cfg InboxConfig) {
+	if c.Consumer == nil {
+		c.Consumer = cfg.Consumer
+	}
+	c.setDefaults()
 }
 
 const (
