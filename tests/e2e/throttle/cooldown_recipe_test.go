@@ -47,7 +47,8 @@ func withCooldown(db *sqlx.DB, name string, handle message.NoPublishHandlerFunc)
 	}
 }
 
-func addCharge(r *router.Router, db *sqlx.DB, subscriber message.Subscriber, charge message.NoPublishHandlerFunc) {
-	leased := router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
-	r.AddConsumerHandler("charge", "charge", leased, withCooldown(db, "provider", charge))
+// cfg must have all of the subscriber's settings, such as IdempotencyKey, because Configure replaces earlier settings.
+func addCharge(r *router.Router, db *sqlx.DB, subscriber message.Subscriber, cfg router.SubscriberConfig, charge message.NoPublishHandlerFunc) {
+	cfg.Mode = router.Leased
+	r.AddConsumerHandler("charge", "charge", router.Configure(subscriber, cfg), withCooldown(db, "provider", charge))
 }

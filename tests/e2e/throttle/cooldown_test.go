@@ -69,7 +69,7 @@ func (s *cooldownSite) start() (deliveries *atomic.Int32, stop func()) {
 			return next(msg)
 		}
 	})
-	addCharge(r, s.app, s.subscriber(store, throttle.Config{Workers: 1}), s.call)
+	addCharge(r, s.app, s.subscriber(store, throttle.Config{Workers: 1}), router.SubscriberConfig{}, s.call)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
@@ -125,7 +125,7 @@ func TestCooldownLeavesAnOperatorsPause(t *testing.T) {
 			require.True(t, changed)
 		}
 		h := routertest.New(t, router.Config{Inbox: s.inbox})
-		addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), func(msg *message.Message) error {
+		addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), router.SubscriberConfig{}, func(msg *message.Message) error {
 			if len(s.started()) == 0 {
 				pause()
 			}
@@ -192,10 +192,10 @@ func TestCooldownUsesNoAttempt(t *testing.T) {
 				s.failures <- backoff.RetryAfter(3600)
 				s.failures <- errUnavailable
 				if source == "broker" {
-					addCharge(h.Router, s.app, h.Subscriber, s.call)
+					addCharge(h.Router, s.app, h.Subscriber, router.SubscriberConfig{}, s.call)
 					_ = h.Deliver(consumer, message.NewMessage("a0", nil)) // reports the nack
 				} else {
-					addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), s.call)
+					addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), router.SubscriberConfig{}, s.call)
 					s.accept(envelopes("", "", "a", 1))
 				}
 				_ = h.Advance(time.Minute)
@@ -232,7 +232,7 @@ func TestCooldownLosesNoMessageBehindAMiddleware(t *testing.T) {
 			s := newCooldownSite(newSite(t, dialect.SQLite))
 			h := routertest.New(t, router.Config{Inbox: s.inbox})
 			h.Router.AddMiddleware(outer)
-			addCharge(h.Router, s.app, h.Subscriber, s.call)
+			addCharge(h.Router, s.app, h.Subscriber, router.SubscriberConfig{}, s.call)
 			s.failures <- backoff.RetryAfter(3600)
 			for _, id := range []string{"a", "b"} {
 				require.Error(t, h.Deliver(consumer, message.NewMessage(id, nil)))
