@@ -35,7 +35,7 @@ var SQLite = Dialect{
 // connections as the library's guarantees require.
 //
 // For the limits of other pools, and of transactions at Repeatable Read or Serializable, see
-// docs/limits.md#mysql-and-mariadb.
+// docs/unusual-setups.md#pools-opened-without-mysqluow and docs/unusual-setups.md#repeatable-read-and-serializable.
 var MySQL = Dialect{
 	Name:       "mysql",
 	SQL:        sub("mysql"),
