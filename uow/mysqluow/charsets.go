@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// setCharsets sets the session's three character sets to utf8mb4.
+// setCharsets sets the session's three character sets to utf8mb4. current holds the values of
+// [mysqlserver.CharsetsQuery].
 //
 // It changes nothing if the client's character set is not a subset of utf8mb4, because the
 // application's own text would change its meaning. The startup check rejects such a session.
-func (c *conn) setCharsets(ctx context.Context) error {
-	current, err := c.readRow(ctx, `SELECT CAST(@@character_set_client AS BINARY), CAST(@@character_set_connection AS BINARY), CAST(@@character_set_results AS BINARY)`)
-	if err != nil || !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, current[0]) {
-		return err
+func (c *conn) setCharsets(ctx context.Context, current []string) error {
+	if !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, current[0]) {
+		return nil
 	}
 	var assignments []string
 	for i, variable := range []string{"character_set_client", "character_set_connection", "character_set_results"} {
@@ -21,8 +21,9 @@ func (c *conn) setCharsets(ctx context.Context) error {
 			assignments = append(assignments, variable+" = utf8mb4")
 		}
 	}
-	if len(assignments) > 0 {
-		_, err = c.fullConn.ExecContext(ctx, "SET "+strings.Join(assignments, ", "), nil)
+	if len(assignments) == 0 {
+		return nil
 	}
+	_, err := c.fullConn.ExecContext(ctx, "SET "+strings.Join(assignments, ", "), nil)
 	return err
 }

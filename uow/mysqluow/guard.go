@@ -32,6 +32,7 @@ func (rolledBack) TransactionAborted() {}
 type conn struct {
 	fullConn
 	pool        *connector
+	session     session
 	generation  uint64 // the pool's generation when the connection was opened
 	timeoutEnds bool   // a lock timeout rolls back the whole transaction, not only the statement
 
@@ -118,6 +119,7 @@ type tx struct {
 }
 
 func (t tx) Commit() error {
+	t.c.killIfAbandoned()
 	lost := t.c.end()
 	if lost != nil {
 		return errors.Join(lost, t.c.see(t.Tx.Rollback()))
@@ -126,6 +128,7 @@ func (t tx) Commit() error {
 }
 
 func (t tx) Rollback() error {
+	t.c.killIfAbandoned()
 	_ = t.c.end()
 	return t.c.see(t.Tx.Rollback())
 }

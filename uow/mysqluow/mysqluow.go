@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
@@ -25,6 +26,10 @@ import (
 //     those statements.
 //   - In a unit of work, USE and statements that would end the transaction are rejected. DDL such
 //     as CREATE TABLE is allowed only before the transaction's first other statement.
+//   - If a statement of a unit of work is canceled, the rollback kills its session on the server,
+//     which would otherwise hold the transaction's locks until the statement ends. This uses a
+//     temporary connection outside the pool, for at most 2 seconds. It requires a direct TCP
+//     connection: behind a proxy or NAT, the session could be another client's, and is not killed.
 //   - character_set_client, character_set_connection and character_set_results are set to utf8mb4.
 //     A collation of utf8mb4 is preserved. A client character set other than utf8mb4, utf8, utf8mb3
 //     or ascii is not replaced, and fails the startup check.
@@ -89,9 +94,10 @@ func complete(dsn string) string {
 //	db := sql.OpenDB(mysqluow.Connector(c))
 //
 // As with [Open], sessions use utf8mb4, transactions default to Read Committed, and their
-// statements fail after the server has rolled them back. Connector does not change the driver's
-// configuration, so set InterpolateParams and innodb_lock_wait_timeout there yourself. A []byte
-// argument that is valid JSON is sent as text.
+// statements fail after the server has rolled them back. The session of a canceled statement is
+// killed under the same conditions. Connector does not change the driver's configuration, so set
+// InterpolateParams and innodb_lock_wait_timeout there yourself. A []byte argument that is valid
+// JSON is sent as text.
 func Connector(c driver.Connector) driver.Connector { return &connector{Connector: c} }
 
 // connector holds the state that the connections of a pool share.
@@ -102,6 +108,14 @@ type connector struct {
 }
 
 func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
+	guarded, err := c.connect(ctx)
+	if err != nil {
+		return nil, err // a nil *conn would be a non-nil driver.Conn
+	}
+	return guarded, nil
+}
+
+func (c *connector) connect(ctx context.Context) (*conn, error) {
 	// The driver's timeout covers only the dial, and an unanswered handshake blocks the whole pool.
 	ctx, cancel := context.WithTimeout(ctx, 12*halfopen.Interval)
 	defer cancel()
@@ -130,12 +144,17 @@ func (c *conn) setUp(ctx context.Context) error {
 			return err
 		}
 	}
-	row, err := c.readRow(ctx, `SELECT CAST(@@innodb_rollback_on_timeout AS BINARY)`)
+
+	row, err := c.readRow(ctx, mysqlserver.CharsetsQuery+`, CAST(@@innodb_rollback_on_timeout AS BINARY)`)
 	if err != nil {
 		return err
 	}
-	c.timeoutEnds = row[0] == "1"
-	return c.setCharsets(ctx)
+	c.timeoutEnds = row[3] == "1"
+	if err := c.setCharsets(ctx, row[:3]); err != nil {
+		return err
+	}
+
+	return c.identify(ctx)
 }
 
 // readRow returns the first row of a query whose columns are strings.

@@ -1,0 +1,159 @@
+package mysqluow
+
+import (
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
+)
+
+// When a statement's context is canceled, the driver closes the socket. The server does not notice
+// until the statement ends, and holds the transaction's locks until then, including the inbox row.
+// This file kills such an abandoned session.
+//
+// A session's ID does not prove that the session is ours. Another server, or the same one after a
+// restart, uses the same IDs, and a proxy can pass a session on to another client. A session is
+// therefore killed only if the server is unchanged and reports our own socket as its client.
+//
+// A named lock would also identify a session behind a proxy, but it changes other statements. While
+// a session holds one, a conflict with DDL such as RENAME TABLE fails a statement with a deadlock,
+// where the server would otherwise retry the statement.
+
+// session identifies a session on a server. The zero value is an unidentified session.
+type session struct {
+	id     uint64
+	server string // differs between servers, and after a restart
+}
+
+// The upper bits of UUID_SHORT are the server's ID and the time of its startup.
+const sessionQuery = `SELECT CAST(CONNECTION_ID() AS BINARY), CAST(CONCAT_WS(' ', @@hostname, @@port, UUID_SHORT() >> 24) AS BINARY)`
+
+// identify records the connection's session. If a server or proxy rejects the query, the connection
+// remains usable, and its session is never killed.
+func (c *conn) identify(ctx context.Context) error {
+	row, err := c.readRow(ctx, sessionQuery)
+	if err != nil {
+		if !c.fullConn.IsValid() {
+			return err
+		}
+		return nil
+	}
+
+	if id, err := strconv.ParseUint(row[0], 10, 64); err == nil {
+		c.session = session{id: id, server: row[1]}
+	}
+	return nil
+}
+
+// killIfAbandoned kills the session if the driver has closed the connection during a unit of work.
+// It must be called before COMMIT is sent, so that the transaction can only roll back.
+//
+// Without a kill, the server releases the locks later. A failure has only that effect, so it is
+// ignored.
+func (c *conn) killIfAbandoned() {
+	// DDL at the start of a transaction does not set used. It commits implicitly, so it may finish.
+	abandoned := c.unit && c.used && !c.fullConn.IsValid()
+	if !abandoned || c.session == (session{}) {
+		return
+	}
+
+	// The timeout is short, because the database may be unavailable. It also ends before package
+	// halfopen would suspect the rollback that is waiting for it.
+	ctx, cancel := context.WithTimeout(txmark.Separate(context.Background()), halfopen.Interval*2/5)
+	defer cancel()
+
+	// This connection bypasses the pool, which may be full.
+	killer, err := c.pool.connect(ctx)
+	if err != nil {
+		return
+	}
+	defer func() { _ = killer.Close() }()
+
+	if killer.canKill(ctx, c) {
+		_, _ = killer.fullConn.ExecContext(ctx, fmt.Sprintf("KILL CONNECTION %d", c.session.id), nil)
+	}
+}
+
+// canKill reports whether a KILL of target's ID on c is certain to affect no other client.
+func (c *conn) canKill(ctx context.Context, target *conn) bool {
+	if c.session.server != target.session.server {
+		return false
+	}
+
+	// With the PROXY protocol, the server reports the address that a proxy gives it. Only some servers
+	// have this variable.
+	setting, err := c.readRow(ctx, `SHOW GLOBAL VARIABLES LIKE 'proxy_protocol_networks'`)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false
+	}
+	if err == nil && setting[1] != "" {
+		return false
+	}
+
+	// c must be direct too. A proxy could send the KILL to another server than the checks, or interpret
+	// the ID as that of one of its own clients.
+	return c.seesDirectly(ctx, c) && c.seesDirectly(ctx, target)
+}
+
+// seesDirectly reports whether c's server lists the socket of other as the client of other's session.
+// Such a session ends with that socket, so it never serves another client.
+func (c *conn) seesDirectly(ctx context.Context, other *conn) bool {
+	local, ok := localAddress(other.fullConn)
+	if !ok {
+		return false
+	}
+
+	// An account needs no privilege to list or kill its own sessions.
+	query := fmt.Sprintf("SELECT CAST(HOST AS BINARY) FROM information_schema.PROCESSLIST WHERE ID = %d", other.session.id)
+	row, err := c.readRow(ctx, query)
+	if err != nil {
+		return false
+	}
+
+	return isAddress(ctx, row[0], local)
+}
+
+// localAddress returns the client's end of a TCP connection, which may be closed.
+func localAddress(c driver.Conn) (_ netip.AddrPort, ok bool) {
+	socket, err := introspect.Socket(c)
+	if err != nil || socket == nil {
+		return netip.AddrPort{}, false
+	}
+
+	address, ok := socket.LocalAddr().(*net.TCPAddr)
+	if !ok {
+		return netip.AddrPort{}, false
+	}
+	return address.AddrPort(), true
+}
+
+// isAddress reports whether a HOST value of the process list denotes the given address. The value
+// has the form host:port, without brackets around an IPv6 address. The host is a name if the server
+// has found one.
+func isAddress(ctx context.Context, listed string, address netip.AddrPort) bool {
+	host, samePort := strings.CutSuffix(listed, fmt.Sprintf(":%d", address.Port()))
+	if !samePort {
+		return false
+	}
+
+	candidates, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return false
+	}
+
+	for _, candidate := range candidates {
+		if candidate.Unmap() == address.Addr().Unmap() {
+			return true
+		}
+	}
+	return false
+}
