@@ -61,6 +61,8 @@ type assignment struct {
 	end       int64  // -1 if unknown
 	backlog   int64  // the end at the first fetch; earlier records may have been delivered before
 	err       error  // why fetching fails
+
+	nextRecommit time.Time // see keepOffsets
 }
 
 // topicID is zero before Kafka 3.1.
@@ -108,6 +110,9 @@ func (m *member) run() {
 			m.monitor(ctx)
 		}
 	})
+	if m.client.OptValue(kgo.ServerSideBalancer) == true {
+		background.Go(func() { m.keepOffsets(ctx) })
+	}
 	m.fetch()
 	cancel()
 	defer m.abort()

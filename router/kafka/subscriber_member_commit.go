@@ -87,7 +87,7 @@ func (m *member) commitPositions(ctx context.Context) error {
 	if err := m.checkTopic(ctx); err != nil || m.deleted.Load() {
 		return err
 	}
-	accepted, err := commitOffsets(ctx, m.client, m.topic, positions, metadata)
+	accepted, err := commitOffsets(ctx, m.client, m.topic, positions, func(int32) string { return metadata })
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, number := range accepted {

@@ -70,11 +70,11 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitio
 }
 
 // commitOffsets returns the partitions whose positions were committed, and an error if any was not.
-func commitOffsets(ctx context.Context, client *kgo.Client, topic string, positions map[int32]kgo.EpochOffset, metadata string) (accepted []int32, err error) {
+func commitOffsets(ctx context.Context, client *kgo.Client, topic string, positions map[int32]kgo.EpochOffset, metadata func(partition int32) string) (accepted []int32, err error) {
 	ctx = kgo.PreCommitFnContext(ctx, func(request *kmsg.OffsetCommitRequest) error {
 		for _, t := range request.Topics {
 			for i := range t.Partitions {
-				t.Partitions[i].Metadata = &metadata
+				t.Partitions[i].Metadata = new(metadata(t.Partitions[i].Partition))
 			}
 		}
 		return nil
@@ -100,17 +100,53 @@ func lacksCommit(ctx context.Context, client *kgo.Client, group, topic string, p
 	if len(partitions) == 0 {
 		return false, nil
 	}
-	request := kmsg.NewPtrOffsetFetchRequest()
-	request.Group, request.Topics = group, []kmsg.OffsetFetchRequestTopic{{Topic: topic, Partitions: partitions}}
-	response, err := request.RequestWith(ctx, client)
+
+	commits, err := fetchCommits(ctx, client, group, topic, partitions)
 	if err != nil {
 		return false, err
 	}
-	err = kerr.ErrorForCode(response.ErrorCode)
-	for _, t := range response.Topics {
-		for _, p := range t.Partitions {
-			lacks, err = lacks || p.Offset < 0, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+
+	for _, commit := range commits {
+		if commit.position.Offset < 0 {
+			return true, nil
 		}
 	}
-	return lacks && err == nil, err
+	return false, nil
+}
+
+// storedCommit is a partition's commit, as the broker stores it.
+type storedCommit struct {
+	position kgo.EpochOffset
+	metadata string
+}
+
+// fetchCommits returns the group's commits for the partitions. A partition without a commit has the offset -1.
+func fetchCommits(ctx context.Context, client *kgo.Client, group, topic string, partitions []int32) (map[int32]storedCommit, error) {
+	request := kmsg.NewPtrOffsetFetchRequest()
+	request.Group = group
+	request.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: topic, Partitions: partitions}}
+
+	response, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+		return nil, err
+	}
+
+	commits := map[int32]storedCommit{}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+				return nil, err
+			}
+
+			commit := storedCommit{position: kgo.EpochOffset{Epoch: p.LeaderEpoch, Offset: p.Offset}}
+			if p.Metadata != nil {
+				commit.metadata = *p.Metadata
+			}
+			commits[p.Partition] = commit
+		}
+	}
+	return commits, nil
 }

@@ -1,0 +1,113 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// recommitInterval is well below one minute, which is the lowest value of the broker's offsets.retention.minutes.
+const recommitInterval = 10 * time.Second
+
+// keepOffsets recommits the offsets of quiet partitions until ctx is canceled.
+//
+// Kafka deletes the expired offsets of a group that has no members. In a classic group, the retention
+// starts when the last member leaves. Under KIP-848, it starts at each offset's last commit, so even
+// a short restart could lose the offset of a partition that has been quiet for long.
+func (m *member) keepOffsets(ctx context.Context) {
+	for sleep(ctx, commitInterval) {
+		err := m.recommit(ctx)
+
+		// A failure does not affect readiness, because no offset expires while this member is in the group.
+		if err == nil || ctx.Err() != nil || isMembershipChange(err) {
+			continue
+		}
+
+		err = fmt.Errorf("recommit the offsets of quiet partitions: %w", err)
+		if m.isNew(logCommitFailed.Event, err) {
+			logCommitFailed.Log(m.logger, err, m.fields())
+		}
+	}
+}
+
+// recommit repeats the commits that are due, each with its leader epoch and metadata.
+func (m *member) recommit(ctx context.Context) error {
+	// A release waits for this lock, so the member cannot give up a partition or rejoin the group during a recommit.
+	m.committing.Lock()
+	defer m.committing.Unlock()
+
+	due := m.takeDueRecommits(time.Now())
+	if len(due) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, m.step)
+	defer cancel()
+
+	// The commits are read from the broker, because Kafka deletes them with their topic. A commit that
+	// was repeated from memory could skip the first records of a new topic with the same name.
+	stored, err := fetchCommits(ctx, m.client, m.cfg.ConsumerGroup, m.topic, slices.Collect(maps.Keys(due)))
+	if err != nil {
+		return err
+	}
+
+	// A partition can have been lost, or its position can have moved, during that request.
+	positions := map[int32]kgo.EpochOffset{}
+	m.mu.Lock()
+	for number, a := range due {
+		commit, exists := stored[number]
+		if exists && commit.position.Offset == a.committed && m.isQuiet(a) {
+			positions[number] = commit.position
+		}
+	}
+	m.mu.Unlock()
+	if len(positions) == 0 {
+		return nil
+	}
+
+	// The metadata must not change: it reveals a commit of another client, or for a deleted topic, to the next owner.
+	storedMetadata := func(number int32) string { return stored[number].metadata }
+	_, err = commitOffsets(ctx, m.client, m.topic, positions, storedMetadata)
+	return err
+}
+
+// takeDueRecommits returns the quiet partitions whose recommit is due, and schedules their next recommit.
+// A new assignment is due immediately, because the age of its commit is unknown.
+func (m *member) takeDueRecommits(now time.Time) map[int32]*assignment {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	due := map[int32]*assignment{}
+	for number, a := range m.assigned {
+		if m.isQuiet(a) && !now.Before(a.nextRecommit) {
+			due[number] = a
+			a.nextRecommit = now.Add(recommitInterval)
+		}
+	}
+	return due
+}
+
+// isQuiet reports whether the member still consumes the partition, and its position is the committed offset.
+// A partition stops as soon as it is revoked or lost. The caller holds the mutex.
+func (m *member) isQuiet(a *assignment) bool {
+	if a.isStopped() || a.committed < 0 {
+		return false
+	}
+	return m.scheduler.position(a.partition).Offset == a.committed
+}
+
+// isMembershipChange reports whether the group has rejected a commit because it has rebalanced or removed the member.
+// That needs no operator: the partition's owner recommits the offset later.
+func isMembershipChange(err error) bool {
+	return errors.Is(err, kerr.StaleMemberEpoch) ||
+		errors.Is(err, kerr.FencedMemberEpoch) ||
+		errors.Is(err, kerr.UnknownMemberID) ||
+		errors.Is(err, kerr.RebalanceInProgress) ||
+		errors.Is(err, kerr.IllegalGeneration)
+}
