@@ -21,7 +21,11 @@
 // With -incidents it stores the messages of package incidents. Row format 4 has a directory for each of the four flags.
 //
 // With -throttled it stores the messages of package throttled. For a release without throttling, also delete
-// fill/throttled.go. A release has no directory for a flag whose format is that of the previous release.
+// fill/throttled.go.
+//
+// With -origins it stores the messages of package origins. For a release before schema 9, also delete fill/origins.go.
+//
+// A release has no directory for a flag whose format is that of the previous release.
 package main
 
 import (
@@ -57,8 +61,8 @@ import (
 // dumpMariaDB is set by mariadb.go.
 var dumpMariaDB func(dsn string) error
 
-// These functions are set by controls.go, identities.go, incidents.go and throttled.go.
-var fillControls, fillIdentities, fillIncidents, fillThrottled func(t require.TestingT, db *sql.DB, d dialect.Dialect)
+// These functions are set by controls.go, identities.go, incidents.go, throttled.go and origins.go.
+var fillControls, fillIdentities, fillIncidents, fillThrottled, fillOrigins func(t require.TestingT, db *sql.DB, d dialect.Dialect)
 
 // replaceHostName is set by identities.go. The fills store no host name in earlier releases.
 var replaceHostName = func(require.TestingT, *sql.DB) {}
@@ -75,16 +79,17 @@ func main() {
 	withIdentities := flag.Bool("identities", false, "store reused IDs, split messages and provisional keys through a router")
 	withIncidents := flag.Bool("incidents", false, "store expired leases, publish errors, reports and erasures without stored data")
 	withThrottled := flag.Bool("throttled", false, "store used rates and a throttled backlog through intakes")
+	withOrigins := flag.Bool("origins", false, "store ack deadlines, the identities of messages in their intakes, and an overrun")
 	flag.Parse()
 	if flag.NArg() != 1 {
-		log.Fatal("usage: fill [-backlog|-controls|-identities|-incidents|-throttled] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
+		log.Fatal("usage: fill [-backlog|-controls|-identities|-incidents|-throttled|-origins] sqlite|postgres://…|USER@tcp(HOST:PORT)/DATABASE")
 	}
-	if err := run(flag.Arg(0), *withBacklog, *withControls, *withIdentities, *withIncidents, *withThrottled); err != nil {
+	if err := run(flag.Arg(0), *withBacklog, *withControls, *withIdentities, *withIncidents, *withThrottled, *withOrigins); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(where string, withBacklog, withControls, withIdentities, withIncidents, withThrottled bool) error {
+func run(where string, withBacklog, withControls, withIdentities, withIncidents, withThrottled, withOrigins bool) error {
 	driver, dsn, d := "postgres", where, dialect.Postgres
 	if where == "sqlite" {
 		dir, err := os.MkdirTemp("", "fill")
@@ -123,6 +128,8 @@ func run(where string, withBacklog, withControls, withIdentities, withIncidents,
 		fillIncidents(fatal{}, db, d)
 	case withThrottled:
 		fillThrottled(fatal{}, db, d)
+	case withOrigins:
+		fillOrigins(fatal{}, db, d)
 	default:
 		if err := errors.Join(f.inbox(), f.stored(), f.outbox()); err != nil {
 			return err
