@@ -2,8 +2,8 @@ package mysql_test
 
 import (
 	"database/sql"
-	"maps"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,10 +21,30 @@ const lockWaits = `SELECT CONCAT_WS(' ', 'the statement', p.info, '\nwaits for t
 		JOIN information_schema.innodb_locks AS l ON l.lock_id = w.blocking_lock_id */
 	WHERE p.db = DATABASE()`
 
+// lockWaitLog collects the lock waits of a test.
+type lockWaitLog struct {
+	mu    sync.Mutex
+	waits []string // one entry per wait and poll
+}
+
+func (l *lockWaitLog) add(waits []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waits = append(l.waits, waits...)
+}
+
+// all returns the waits in the order in which they were seen.
+func (l *lockWaitLog) all() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.waits)
+}
+
 // logLockWaits logs the test's lock waits if it fails. It polls, because the server retains no record
 // of a wait that has timed out.
-func logLockWaits(t *testing.T, db *sql.DB) {
-	seen, done := map[string]bool{}, make(chan struct{})
+func logLockWaits(t *testing.T, db *sql.DB) *lockWaitLog {
+	seen := &lockWaitLog{}
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for {
@@ -37,17 +57,17 @@ func logLockWaits(t *testing.T, db *sql.DB) {
 			if err := sqlx.NewDb(db, "mysql").Select(&waits, lockWaits); err != nil {
 				waits = append(waits, "read lock waits: "+err.Error())
 			}
-			for _, wait := range waits {
-				seen[wait] = true
-			}
+			seen.add(waits)
 		}
 	}()
+
 	t.Cleanup(func() {
 		<-done
 		if t.Failed() {
-			for _, wait := range slices.Sorted(maps.Keys(seen)) {
+			for _, wait := range slices.Compact(seen.all()) {
 				t.Log(wait)
 			}
 		}
 	})
+	return seen
 }

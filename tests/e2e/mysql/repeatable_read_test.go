@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"regexp"
 	"testing"
 	"time"
 
@@ -171,9 +172,44 @@ func bury(ctx context.Context, s service, id string) {
 func postpone(ctx context.Context, s service, id string) {
 	_, _, err := s.in.Postpone(ctx, failed("billing", id, "x"), hour)
 	require.NoError(s, err, "postpone %s", id)
+	requireAttempts(ctx, s, id)
+}
+
+func requireAttempts(ctx context.Context, s service, id string) {
 	attempts, err := s.in.Attempts(ctx, "billing", id)
 	require.NoError(s, err)
 	require.NotEmpty(s, attempts, id)
+}
+
+// failuresPageEnd matches a wait for the gap at the end of a page of inbox_failures, as lockWaits describes it.
+var failuresPageEnd = regexp.MustCompile("waits for the lock X at record supremum pseudo-record of index PRIMARY on (`\\w+`\\.)?`?inbox_failures`?$")
+
+// failUnlessPageEndIsLocked postpones and buries a message. It allows Postpone to time out on [failuresPageEnd],
+// and on no other lock. See docs/unusual-setups.md#repeatable-read-and-serializable.
+func failUnlessPageEndIsLocked(log *lockWaitLog) step {
+	return func(ctx context.Context, s service, id string) {
+		// The log polls, so it can miss a wait. The lock is still held, so another call waits again.
+		const maxCalls = 30
+		for range maxCalls {
+			earlierWaits := len(log.all())
+			_, _, err := s.in.Postpone(ctx, failed("billing", id, "x"), hour)
+			if err == nil {
+				requireAttempts(ctx, s, id)
+				bury(ctx, s, id)
+				return
+			}
+			require.Equal(s, dialect.LockTimeout, s.work.Class(err), "postpone %s: %v", id, err)
+
+			waits := log.all()[earlierWaits:]
+			for _, wait := range waits {
+				require.Regexp(s, failuresPageEnd, wait, "postpone %s", id)
+			}
+			if len(waits) > 0 {
+				return
+			}
+		}
+		s.Fatalf("postpone %s: timed out on an unknown lock", id)
+	}
 }
 
 func countFailure(_ context.Context, s service, id string) {
@@ -252,6 +288,7 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 		rows        int  // of the message in inbox_stored, after the commit
 		slow        bool // Erase first waits for the caller's lock
 		gap         bool // locks a gap among the attempts or pauses; see docs/unusual-setups.md#repeatable-read-and-serializable
+		pageSplit   bool // locks a failure count, so a page split can lock the gap at the end of its page
 		mariaDBOnly bool // MySQL locks the gap of the row that the failed INSERT had added
 	}{
 		{name: "accept", do: accept(plain, inboxstore.Accepted), rows: 1},
@@ -283,9 +320,9 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 
 		{name: "inbox: change an unknown message", do: steps(change("inbox.Cancel", ""), change("inbox.Reschedule", ""))},
 		{name: "inbox: cancel", early: stored, do: cancelIn, rows: 1},
-		{name: "inbox: cancel after a late failure", early: stored, late: steps(countFailure, set("inbox_stored", "rejections = 1")), do: steps(cancelIn, noFailure), rows: 1},
-		{name: "inbox: cancel a retry", early: postpone, do: cancelIn, rows: 1},
-		{name: "inbox: cancel a retry of a dead message", early: steps(bury, postpone), do: cancelIn, rows: 1},
+		{name: "inbox: cancel after a late failure", early: stored, late: steps(countFailure, set("inbox_stored", "rejections = 1")), do: steps(cancelIn, noFailure), rows: 1, pageSplit: true},
+		{name: "inbox: cancel a retry", early: postpone, do: cancelIn, rows: 1, pageSplit: true},
+		{name: "inbox: cancel a retry of a dead message", early: steps(bury, postpone), do: cancelIn, rows: 1, pageSplit: true},
 		{name: "inbox: reschedule", early: stored, do: change("inbox.Reschedule", inbox.StateAccepted), rows: 1},
 		{name: "inbox: reschedule a retry", early: postpone, do: change("inbox.Reschedule", inbox.StateWaiting), rows: 1},
 		{name: "inbox: erase", early: postpone, do: erase, rows: 1, slow: true, gap: true},
@@ -323,13 +360,17 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 					if rows == 0 {
 						way{dialect: dialect.MySQL}.resetTables(t, db)
 					}
-					logLockWaits(t, db)
+					waits := logLockWaits(t, db)
 					s := newService(t, db)
 					// No other ID sorts between the IDs of a case, so they share every gap.
 					id := func(last string) string { return fmt.Sprintf("m%02d-%s", n, last) }
 					ids, others := []string{id("3"), id("4")}, unrelated
 					if c.gap {
 						others = producers
+					}
+					// A table with one page cannot split. There, a lock on the page's end is an ordinary gap lock.
+					if c.pageSplit && rows > 0 {
+						others = steps(failUnlessPageEndIsLocked(waits), producers, pause)
 					}
 					if c.slow {
 						ids = ids[:1]
