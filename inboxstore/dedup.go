@@ -116,6 +116,15 @@ func (s *sqlDedup) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, 
 // deduplicate inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has
 // leased the message, it also returns the time left on that lease.
 func (s *sqlDedup) deduplicate(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
+	outcome, left, err = s.insertOrFind(ctx, key, opts)
+	if errors.Is(err, delivery.ErrRowLocked) {
+		return inbox.InFlight, 0, nil
+	}
+	return outcome, left, err
+}
+
+// insertOrFind is like deduplicate, but returns [delivery.ErrRowLocked] after a lock timeout.
+func (s *sqlDedup) insertOrFind(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
 		state, first, err := s.begin(ctx, key)
 		freed, stale := true, false
@@ -127,7 +136,7 @@ func (s *sqlDedup) deduplicate(ctx context.Context, key inbox.Key, opts delivery
 		}
 		switch {
 		case s.db.Work().Class(err) == dialect.LockTimeout:
-			return inbox.InFlight, 0, nil
+			return inbox.InFlight, 0, delivery.ErrRowLocked
 		case err != nil:
 			return inbox.InFlight, 0, wrap("begin", err)
 		case stale:
@@ -330,7 +339,7 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 // handled. To find out, it inserts the message's inbox row and deletes it again. If it returns nil,
 // concurrent deliveries of the message block until the transaction of ctx ends.
 func (s *sqlDedup) requireUnhandled(ctx context.Context, r *record) error {
-	outcome, _, err := s.deduplicate(ctx, r.confirmedKey(), delivery.BeginOptions{})
+	outcome, _, err := s.insertOrFind(ctx, r.confirmedKey(), delivery.BeginOptions{})
 	if err = unlessFresh(outcome, err); err == nil {
 		_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
 	}

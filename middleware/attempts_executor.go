@@ -130,6 +130,7 @@ func (e *executor) deliver() ([]*message.Message, error) {
 		return nil, err
 	}
 	e.record.Delivery.Report(delivery.Unknown, nil)
+	e.record.Delivery.SetAbandonedBy(nil)
 	sighting := e.payloads.Arrive(e.record.Delivery)
 	produced, mixed, err := e.call(sighting)
 	e.msg.SetContext(e.ctx)

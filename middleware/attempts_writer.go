@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
@@ -168,7 +169,8 @@ func (w writer) excuse(r identity.Record, f failure) result {
 }
 
 // persist calls write with the options of r, and with the timer that cancels its context after countTimeout. It
-// repeats a write that has only waited for the pool, because giving up would repeat the handler.
+// repeats a write that has only waited for the pool or for the handler's abandoned statement, because giving up
+// would repeat the handler.
 func (w writer) persist(r identity.Record, write func(context.Context, *time.Timer) error) error {
 	for {
 		ctx, cancel := context.WithCancel(w.withOptions(r))
@@ -176,6 +178,11 @@ func (w writer) persist(r identity.Record, write func(context.Context, *time.Tim
 		err := write(ctx, timeout)
 		timedOut := !timeout.Stop() && errors.Is(err, context.Canceled)
 		cancel()
+
+		if (timedOut || waitedForLock(err)) && w.awaitAbandonedStatement() {
+			logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
+			continue
+		}
 		if !timedOut {
 			return err
 		}
@@ -187,6 +194,15 @@ func (w writer) persist(r identity.Record, write func(context.Context, *time.Tim
 		}
 		logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
 	}
+}
+
+// awaitAbandonedStatement reports whether to repeat a write that the handler's abandoned statement may have blocked;
+// see [delivery.Result.AbandonedBy]. It adds a short delay, because the connection's lock timeout may be zero.
+func (w writer) awaitAbandonedStatement() bool {
+	if w.record.Delivery.Result().AbandonedBy == nil || w.isEnding() {
+		return false
+	}
+	return timeutil.Sleep(context.WithoutCancel(w.ctx), blockedPoll, w.policy.Ending)
 }
 
 // backoff returns the backoff of d. Under routertest, it has no jitter.

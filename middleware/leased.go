@@ -14,6 +14,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
@@ -187,8 +188,15 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	defer handling.End()
 	msg.SetContext(handling)
 	began := h.metrics.Now(ctx)
+
+	timeout := h.watchTimeout(ctx, msg)
+	defer timeout.stop()
+
 	err = errUnfinished
 	produced, err = next(msg)
+	canceled := ctx.Err() // read first, because stopRenewing can wait for a renewal until the time limit has expired
+	timeout.stop()
+
 	err = unlessNacked(msg, err)
 	began = h.metrics.Handler.Since(ctx, began, h.key.Consumer)
 	stopRenewing()
@@ -201,11 +209,11 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	case err == nil && h.cfg.Outbox != nil && len(produced) > 0 && topic == "":
 		err = ErrNoPublishTopic
 	case err == nil:
-		err = ctx.Err() // a canceled handler may have returned nil without finishing
+		err = canceled // a canceled handler may have returned nil without finishing
 	}
 	if err != nil {
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
-		return nil, err
+		return nil, timeout.excuse(err)
 	}
 	if h.cfg.Outbox != nil && slices.Contains(produced, msg) { // msg is about to lose the context with its delay
 		_ = output.SetDelay(delay.PublisherConfig{}, topic, msg) // fails only in a generator
@@ -230,7 +238,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	case errors.Is(err, inbox.ErrLeaseLost):
 		return nil, h.refused(err)
 	case err != nil:
-		return nil, err
+		return nil, h.afterTimelySuccess(err)
 	}
 	completed = true
 	h.metrics.Commit.Since(ctx, began, h.key.Consumer)
@@ -239,6 +247,25 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		return nil, nil
 	}
 	return produced, nil
+}
+
+// afterTimelySuccess returns the run's error if the handler has returned nil in time, and complete has then failed
+// with err. Only a rejection of the handler's work, such as an invalid outgoing message, may run the dead hook.
+// A timeout or a problem of the database says nothing about that work.
+func (h *hold) afterTimelySuccess(err error) error {
+	if inbox.Transient(err) {
+		return err
+	}
+
+	// The error numbers of KILL QUERY, of MariaDB's max_statement_time, and of MySQL's max_execution_time.
+	const killed, mariaDBTimeout, mySQLTimeout = 1317, 1969, 3024
+	number := dialect.MySQLNumber(err)
+	stoppedByServer := number == killed || number == mariaDBTimeout || number == mySQLTimeout
+
+	if wasCanceled(err) || stoppedByServer || h.work.Class(err) != dialect.Other {
+		return delivery.UnrecordedError{Err: err}
+	}
+	return err
 }
 
 // refused counts and logs a lease that was lost after the handler started. The handler's external

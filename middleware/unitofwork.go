@@ -119,6 +119,7 @@ type unitOfWork struct {
 	// runsHandler is false for the short transactions of leased mode, which need no slot.
 	runsHandler bool
 	deadlines   deadlines
+	timeoutPing health.Probe // see respondsPromptly
 
 	isolationChecked atomic.Bool // see checkJoinedIsolation
 }
@@ -155,6 +156,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 	r.asDelivered = delivery.Capture(msg)
 	succeeded := false
 	defer func() {
+		r.timeout.stop()
 		if !succeeded {
 			r.asDelivered.Restore(msg) // retries and dead-lettering need the original message
 		}
@@ -165,7 +167,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 			return r.produced, nil
 		}
 		if err := r.awaitRetry(err); err != nil {
-			return nil, err
+			return nil, r.settleAbandoned(r.timeout.excuse(err))
 		}
 	}
 }
@@ -186,6 +188,10 @@ type txRunner struct {
 	succeeded bool  // next has returned nil in the latest transaction
 	conflict  error // ended the previous transaction
 	produced  []*message.Message
+
+	// These fields describe all calls of once.
+	reachedHandler bool          // a transaction has passed the deduplication, and has failed
+	timeout        *timeoutWatch // nil until a transaction has begun, and without a time limit
 
 	lost   int                         // see lostConnections
 	delays *backoff.ExponentialBackOff // allocated only during an outage
@@ -242,6 +248,10 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 	if r.tries++; r.tries > 1 {
 		r.prepareRerun()
 	}
+	if r.timeout == nil {
+		r.timeout = r.watchTimeout(r.ctx, r.msg)
+	}
+
 	r.msg.SetContext(ctx)
 	r.produced, err = r.next(r.msg)
 	r.succeeded = err == nil
@@ -264,11 +274,17 @@ func (r *txRunner) awaitRetry(err error) error {
 	if r.tries == 0 && errors.Is(err, errTooLate) {
 		r.awaitTimeout()
 	}
+
 	var taken inFlightError
+	inFlight := inbox.Transient(err) && errors.As(err, &taken)
+	if ran && !inFlight {
+		r.reachedHandler = true
+	}
+
 	switch ended := ctx.Err() != nil; { // read once, so that the cases agree
 	case ended && !ran:
 		return r.cfg.expired(r.work, msg, "before the transaction began", err)
-	case inbox.Transient(err) && errors.As(err, &taken):
+	case inFlight:
 		// Delay the nack, or the broker would redeliver the message in a tight loop.
 		timeutil.Sleep(ctx, taken.hold-time.Since(r.began), r.cfg.Closing)
 		return err

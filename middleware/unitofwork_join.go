@@ -70,6 +70,13 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 			asDelivered.Restore(msg)
 		}
 	}()
+
+	timeout := u.watchTimeout(work, msg)
+	defer func() {
+		timeout.stop()
+		err = timeout.excuse(err)
+	}()
+
 	ran, returnedNil := false, false
 	err = u.work.Join(u.cfg.request(work, u.cfg.Consumer(msg)), with, func(ctx context.Context) error {
 		ran = true

@@ -44,6 +44,9 @@ type Result struct {
 	// PassedOn is set once the application's middlewares may have passed the message on without its being
 	// processed: in a failed run, or in a probe. It is never reset.
 	PassedOn bool
+	// AbandonedBy is the error of the attempt's latest run of the handler, if that run has left a canceled statement
+	// running on MySQL or MariaDB. The statement may still lock the message.
+	AbandonedBy error
 	// Runs is reset each time the message enters the application's middlewares.
 	Runs Runs
 }
@@ -107,6 +110,9 @@ func (d *Delivery) Leave(err error) {
 
 // MarkPassedOn sets [Result.PassedOn].
 func (d *Delivery) MarkPassedOn() { d.withResult(func(r *Result) { r.PassedOn = true }) }
+
+// SetAbandonedBy sets [Result.AbandonedBy]. d may be nil.
+func (d *Delivery) SetAbandonedBy(err error) { d.withResult(func(r *Result) { r.AbandonedBy = err }) }
 
 // ForgetRuns is called before the application's middlewares run.
 func (d *Delivery) ForgetRuns() { d.withResult(func(r *Result) { r.Runs = Runs{} }) }

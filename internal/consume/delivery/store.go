@@ -14,6 +14,10 @@ import (
 // callers that check only for that documented error still match it.
 var ErrDuplicate = fmt.Errorf("%w, or the message is already processed or was stored with Accept", inbox.ErrInFlight)
 
+// ErrRowLocked is the [inbox.ErrInFlight] that Bury returns if its wait for the lock on the message's inbox row
+// has timed out.
+var ErrRowLocked = fmt.Errorf("%w", inbox.ErrInFlight)
+
 // A NotBegunError is the error of a write whose transaction did not begin, so the write can be repeated.
 type NotBegunError struct{ Err error }
 

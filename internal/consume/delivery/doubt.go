@@ -1,0 +1,128 @@
+package delivery
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
+type Doubt string
+
+// The doubts.
+const (
+	DoubtExpired     Doubt = "an expired lease does not show that the handler failed"
+	DoubtUncommitted Doubt = "the handler returned nil or made another call after it had left its transaction unusable"
+	DoubtUnrecorded  Doubt = "the leased handler succeeded, but the database did not record its success"
+	DoubtIntake      Doubt = "the throttled consumer may already have this message"
+)
+
+// Explain adds d to the error of a dead message. It comes first, because a long error is truncated.
+func (d Doubt) Explain(cause error) error {
+	return fmt.Errorf("the dead hook did not run, because %s: %w", d, cause)
+}
+
+// Doubt returns the doubt about the handler's latest failed run, or "". It does not depend on the application's
+// middlewares, which can replace that run's error.
+func (d *Delivery) Doubt() Doubt {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.doubt
+}
+
+// An UncommittedError fails a run whose handler returned nil, but left its transaction aborted or unusable.
+// Such a handler has often found its work already done, so a compensation could undo a success.
+type UncommittedError struct{ Err error }
+
+func (e UncommittedError) Error() string { return e.Err.Error() }
+func (e UncommittedError) Unwrap() error { return e.Err }
+
+// An UnrecordedError fails a run whose leased handler returned nil in time, but whose success the database did not
+// record. No rollback undoes the effects of a leased handler, so a compensation would undo a success.
+type UnrecordedError struct{ Err error }
+
+func (e UnrecordedError) Error() string { return e.Err.Error() }
+func (e UnrecordedError) Unwrap() error { return e.Err }
+
+// An IntakeError fails an intake that cannot tell whether its target has the message.
+type IntakeError struct{ Err error }
+
+func (e IntakeError) Error() string { return e.Err.Error() }
+func (e IntakeError) Unwrap() error { return e.Err }
+
+// doubtOf returns the doubt about a run that has returned err, or "".
+func doubtOf(err error) Doubt {
+	switch {
+	case errors.As(err, new(UncommittedError)), onlySaysAborted(err):
+		return DoubtUncommitted
+	case errors.As(err, new(IntakeError)):
+		return DoubtIntake
+	case errors.As(err, new(UnrecordedError)):
+		return DoubtUnrecorded
+	}
+	return ""
+}
+
+// onlySaysAborted reports whether err says that an earlier statement has aborted the transaction, without including
+// that statement's error. The handler has then ignored the statement's failure.
+func onlySaysAborted(err error) bool {
+	if includesFailedStatement(err) {
+		return false
+	}
+	if dialect.Aborted(err) {
+		return true
+	}
+
+	// An error that was wrapped without %w has lost its code, so only its text is left.
+	return txmark.SaysAborted(fmt.Sprint(err))
+}
+
+// includesFailedStatement reports whether err, or an error that it wraps or joins, has a code of PostgreSQL or MySQL
+// other than "the transaction is aborted".
+func includesFailedStatement(err error) bool {
+	if introspect.IsNil(err) {
+		return false
+	}
+
+	// The unit of work joins the error of its own rollback to that of the handler.
+	if _, fromUnitOfWork := err.(*uow.OpError); fromUnitOfWork { //nolint:errorlint // each error of the tree is examined separately
+		return false
+	}
+
+	wrapped := unwrapAll(err)
+	if len(wrapped) == 0 {
+		code := introspect.CodeOf(err)
+		hasCode := code.SQLState != "" || code.MySQL != 0
+		return hasCode && !dialect.Aborted(err)
+	}
+
+	// Package mysqluow adds the error that caused the server's rollback to the error of every later statement.
+	// The handler has not returned that cause itself.
+	if slices.ContainsFunc(wrapped, isRollbackMarker) {
+		return false
+	}
+
+	return slices.ContainsFunc(wrapped, includesFailedStatement)
+}
+
+// isRollbackMarker reports whether err is mysqluow.ErrRolledBack itself.
+func isRollbackMarker(err error) bool {
+	_, ok := err.(interface{ TransactionAborted() })
+	return ok
+}
+
+// unwrapAll returns the errors that err wraps directly.
+func unwrapAll(err error) []error {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return joined.Unwrap()
+	}
+	if wrapped := errors.Unwrap(err); wrapped != nil {
+		return []error{wrapped}
+	}
+	return nil
+}

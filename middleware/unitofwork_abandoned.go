@@ -1,0 +1,66 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// MySQL's driver cancels a statement by closing its connection. Unless package mysqluow can end that session, the
+// server finishes the abandoned statement, and its transaction keeps the message's inbox row locked until then.
+// The message's immediate retries and the write that marks it as dead then find it "in flight".
+//
+// Such a lock wait normally means that another delivery is running, and counts no attempt. This file keeps it from
+// hiding the failure that has caused it.
+
+// settleAbandoned returns the result of a call of [unitOfWork.handle] that has failed with err.
+func (r *txRunner) settleAbandoned(err error) error {
+	if !r.runsHandler || !r.work.Dialect().Stepwise() {
+		return err
+	}
+
+	d := delivery.Of(r.msg)
+	if r.reachedHandler {
+		d.SetAbandonedBy(nil)
+		if r.abandonedStatement(err) {
+			d.SetAbandonedBy(err)
+		}
+		return err
+	}
+
+	earlier := d.Result().AbandonedBy
+	if earlier == nil || !inbox.Transient(err) {
+		return err
+	}
+
+	// A shutdown or an outage interrupts the attempt, as it does after any other failed run.
+	if (d.Interrupted() && !d.MissedAckDeadline()) || !r.responds(context.WithoutCancel(r.ctx)) {
+		return err
+	}
+	return earlier
+}
+
+// abandonedStatement reports whether err is a failure of the handler in which a timeout has closed the
+// transaction's connection.
+func (r *txRunner) abandonedStatement(err error) bool {
+	if inbox.Transient(err) || !wasCanceled(err) {
+		return false
+	}
+
+	var op *uow.OpError
+	if !errors.As(err, &op) || op.Work != r.work {
+		return false
+	}
+
+	// The commit fails instead of the rollback if the handler has ignored the statement's error.
+	return op.Op == "rollback" || op.Op == "commit"
+}
+
+// waitedForLock reports whether a write of the inbox store has failed because another transaction has locked the message.
+func waitedForLock(err error) bool {
+	return errors.Is(err, delivery.ErrRowLocked) || dialect.MySQL.Classify(err) == dialect.LockTimeout
+}

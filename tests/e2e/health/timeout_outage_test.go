@@ -1,0 +1,68 @@
+package health
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	connhealth "github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
+	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
+)
+
+// The database freezes during the handler's statement, in the message's only attempt and only try.
+func TestA19_TimeoutDuringAnOutageUsesNoAttempt(t *testing.T) {
+	t.Parallel()
+
+	for _, driver := range []fixture.Driver{fixture.PQPrepared, fixture.PgxStdlib, fixture.PgxNative} {
+		t.Run(driver.Name, func(t *testing.T) {
+			t.Parallel()
+
+			db, dsn := fixture.OpenPostgresDSN(t)
+			proxy, throughProxy := proxytest.NewURL(t, dsn)
+			pool := driver.Open(t, throughProxy, 6)
+			store := inboxstore.New(pool.Work)
+
+			thawed := make(chan struct{})
+			freezeUntilAfter := func(ctx context.Context) {
+				assert.NoError(t, proxy.Proxy.Hurt("latency", "downstream", map[string]any{"latency": 30_000}))
+				context.AfterFunc(ctx, func() {
+					defer close(thawed)
+					time.Sleep(2 * connhealth.Timeout) // the outage continues
+					proxy.Heal()
+				})
+			}
+
+			r, err := router.New(router.Config{Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}, testlog.New())
+			require.NoError(t, err)
+			r.AddMiddleware(builtin.Timeout(3 * time.Second))
+
+			var firstRun sync.Once
+			r.AddConsumerHandler("billing", "payments", fake.NewPartition("a"), func(msg *message.Message) error {
+				firstRun.Do(func() { freezeUntilAfter(msg.Context()) })
+				return pool.Effect(msg.Context(), "billing", msg.UUID)
+			})
+			ended := make(chan error, 1)
+			go func() { ended <- r.Run(context.Background()) }()
+			t.Cleanup(func() {
+				require.NoError(t, r.Close())
+				require.NoError(t, <-ended)
+			})
+
+			receive(t, thawed)
+
+			fixture.AwaitEffects(t, db, "billing", 1)
+			fixture.RequireRows(t, db, "inbox_stored", 0)
+		})
+	}
+}
