@@ -275,7 +275,8 @@ func (c ChainConfig) warnOfSkippedDeadHook() {
 		})
 	case c.DeadLetterTopic != "":
 		logDeadHookSkipped.Log(c.Logger, watermill.LogFields{
-			"reason": "failed messages go to the dead-letter topic", "remedy": "Remove DeadLetterTopic, or compensate in a handler of the dead-letter topic.",
+			"reason": pipeline.DeadHookWithTopic,
+			"remedy": "Remove DeadLetterTopic, or remove OnDead and compensate in a handler of the dead-letter topic.",
 		})
 	}
 }

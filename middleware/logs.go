@@ -42,8 +42,8 @@ var (
 	logFailureWriteDelayed = logline.Error{
 		Event:   "failure_write_delayed",
 		Message: "Storing a failure timed out and is retried",
-		Detail:  "The transaction that stores a failure count, a retry or a dead message could not begin within 30 seconds. The message stays unacked, and its handler does not run again during the wait.",
-		Remedy:  "Check for a full connection pool, and for slow handlers that hold the consumer's share of it.",
+		Detail:  "The transaction that stores a failure count, a retry or a dead message could not begin within 30 seconds, or has waited for a canceled statement that MySQL or MariaDB is still running. The message stays unacked, and its handler does not run again during the wait.",
+		Remedy:  "Check for a full connection pool, and for slow handlers that hold the consumer's share of it. On MySQL and MariaDB, also check for slow statements.",
 	}
 	logFailedMessageNotStored = logline.Error{
 		Event:   "failed_message_not_stored",
@@ -268,7 +268,7 @@ var (
 	logDeadHookSkipped = logline.Risk{
 		Event:   "chain_dead_hook_skipped",
 		Message: "WARNING: OnDead may not run in this chain",
-		Detail:  "The hook runs only when a store of package inboxstore marks a message as dead.",
+		Detail:  "The hook runs only when a store of package inboxstore marks a message as dead. With a dead-letter topic, some messages run no hook, and others run it although they can be requeued.",
 	}
 )
 

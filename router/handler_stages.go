@@ -250,7 +250,8 @@ func (h *handler) warnOfSkippedDeadHook() {
 	case h.router.store.acceptor == nil:
 		reason, remedy = "the inbox store is not recognized as a store of package inboxstore", pipeline.UnwrapRemedy+"."
 	case p.onFailure == failTopic:
-		reason, remedy = "failed messages go to the dead-letter topic", "Remove Config.DeadLetter, or compensate in a handler of the dead-letter topic."
+		reason = pipeline.DeadHookWithTopic
+		remedy = "Remove Config.DeadLetter, or remove OnDead and compensate in a handler of the dead-letter topic."
 	case p.onFailure == failBroker:
 		reason, remedy = "the broker dead-letters failed messages", "Set Retry.Pauses, so that the router retries failed messages and marks them as dead."
 	default:

@@ -317,7 +317,7 @@ var (
 var logDeadHookSkipped = logline.Risk{
 	Event:   "dead_hook_skipped",
 	Message: "WARNING: OnDead may not run for this handler",
-	Detail:  "The hook runs only when a store of package inboxstore marks a message as dead.",
+	Detail:  "The hook runs only when a store of package inboxstore marks a message as dead. With a dead-letter topic, some messages run no hook, and others run it although they can be requeued.",
 }
 
 // Lines that Router.Ready logs when its result changes.

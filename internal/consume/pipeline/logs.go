@@ -16,3 +16,8 @@ var logPausedStored = logline.Info{
 	Detail:  "A nack would have removed the paused message from its queue, so it is in the retry queue. Later messages can overtake it.",
 	Remedy:  "If EnableAccepted is off, turn it on or run an inbox subscriber, so that the message is delivered.",
 }
+
+// DeadHookWithTopic is the reason in the warning about a dead hook beside a dead-letter topic.
+const DeadHookWithTopic = "failed messages go to the dead-letter topic, which has two outcomes: " +
+	"a broker's message that has not failed before runs no hook; " +
+	"a retried, replayed, accepted or throttled message runs the hook and also goes to the topic, so a requeue can process it after its compensation"
