@@ -71,6 +71,18 @@ func (j *job) canStore() bool {
 	return j.retryQueue != nil && j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
 }
 
+// deliversStored reports whether the application has arranged for the consumer's stored messages to be delivered.
+// Otherwise a row in the retry queue, such as an operator's replay, does not stand in for a failed copy from the broker.
+func (j *job) deliversStored() bool {
+	d := j.record.Delivery
+	if fromRouter := d.Subscription != nil; fromRouter {
+		return !d.SkipsStored
+	}
+
+	// On a plain Watermill router, only these settings require an inbox subscriber.
+	return j.policy.Aside || j.policy.OrderingKey != "" || j.policy.Crowded != nil
+}
+
 // storeContext returns the context for recording a failure of r. It is not canceled with the delivery's context.
 func (j *job) storeContext(r identity.Record) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(j.withOptions(r), countTimeout)

@@ -135,7 +135,7 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 func (w writer) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
 	d, p := decide(w.policy, f), r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 	p.Error, p.Counted = f.cause.Error(), f.counted || d.count != countAttempt
-	if f.isExcusable() {
+	if f.isExcusable() && w.deliversStored() {
 		r.Details.Copy = &p
 	}
 	if f.counted {
@@ -345,7 +345,7 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 		return 0, false
 	}
 	r, details := &w.record, delivery.Details{Provisional: true}
-	if r.Delivery.Stored == nil {
+	if r.Delivery.Stored == nil && w.deliversStored() {
 		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 		details.Copy = &p
 	}

@@ -245,6 +245,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	if !p.FromInbox {
 		p.Hold, p.Rescue, p.CancelsAtDeadline = s.hold(msg), s.needsRescue(msg), s.plan.transport.CancelsAtDeadline
 		p.KeepIdentical = s.plan.byKey && (transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
+		p.SkipsStored = !s.plan.receivesStored
 		p.KeepFirst = s.plan.byKey || s.plan.ordering == transport.Ordered
 		if s.plan.transport.CannotRequeue() {
 			p.Discards = s.expectsRedelivery

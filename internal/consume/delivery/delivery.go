@@ -94,6 +94,9 @@ type Pipeline struct {
 	// KeepFirst is set if the subscriber delivers in order, or orders by key; see [Queueing.KeepFirst].
 	KeepFirst bool
 
+	// SkipsStored is set if the router delivers no stored messages to the handler, as with EnableAccepted off.
+	SkipsStored bool
+
 	// CancelsAtDeadline is set if the subscriber signals an overdue ack by canceling the message's
 	// context, instead of giving that context a deadline.
 	CancelsAtDeadline bool
