@@ -129,7 +129,8 @@ var known = map[string]contents{
 		// retry_leased checks the lease of a message claimed from the retry queue. Custom dialects
 		// written for earlier releases lack it, or have retry_exists, which takes no lease token.
 		// Without find_unprocessed, an intake can replace the dead message of another intake.
-		optional: []string{"retry_leased", "retry_exists", "find_copies", "list_copies", "find_unprocessed"},
+		// Without count_writes, an intake's function that uses the transaction counts as a write.
+		optional: []string{"retry_leased", "retry_exists", "find_copies", "list_copies", "find_unprocessed", "relabel_record", "count_writes"},
 	},
 	// Without bulk.sql, a replay or give-up runs the statements of lifecycle.sql for each message.
 	"bulk.sql": {

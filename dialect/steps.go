@@ -42,7 +42,7 @@ var (
 	argument    = regexp.MustCompile(`\$([0-9]+)`)
 	onDuplicate = regexp.MustCompile(`\s+ON DUPLICATE (STOP|REPEAT)$`)
 	returning   = regexp.MustCompile(`\s+RETURNING ('[a-z]*'(?:, '[a-z]*')*)$`)
-	reads       = regexp.MustCompile(`^(/\*.*?\*/\s*)*\(?(SELECT|WITH)\b`)
+	reads       = regexp.MustCompile(`^(/\*.*?\*/\s*)*\(?(SELECT|WITH|SHOW)\b`)
 	intoList    = regexp.MustCompile(`\bINTO\s+@`)
 )
 
@@ -67,7 +67,7 @@ func withoutSafeUpdates(query string) string {
 
 // Steps splits a statement from [Queries] into its steps.
 //
-// At most one step may return rows. That step is either a SELECT without INTO or an INSERT that
+// At most one step may return rows. That step is a SELECT without INTO, a SHOW, or an INSERT that
 // ends in RETURNING followed by string constants.
 //
 // An INSERT may end in ON DUPLICATE STOP or ON DUPLICATE REPEAT to specify how a duplicate key is

@@ -84,7 +84,7 @@ package dialect
 //		inbox_cancel.sql: available (postgres), delete_expired, expired (sqlite3, mysql), finish, lock, marks, purge, purge_stripped, reschedule, strip, sweep, unclaim
 //		inbox_erase.sql: erase, insert_stripped (mysql), payload, scan_messages
 //		inbox_forget.sql: delete_stored, lock_stored (postgres, mysql), page
-//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, find_unprocessed, list_copies, lock_record, replace_message, requeue_record, retry_leased, update_record
+//		lifecycle.sql: count_by_topic, count_by_topic_indexed (postgres, sqlite3), count_retrying, count_retrying_indexed, find_copies, find_record, find_unprocessed, list_copies, lock_record, relabel_record, replace_message, requeue_record, retry_leased, update_record
 //		overruns.sql: message_id, read (postgres), write (postgres)
 //		planner.sql: has_indexes (postgres, mysql)
 //		poll.sql: poll, poll_indexed (postgres, sqlite3)

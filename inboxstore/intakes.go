@@ -12,18 +12,33 @@ import (
 
 // sqlIntakes keeps the two inbox rows of a message from throttle.Intake in step. The intake's row and the target's
 // row are inserted together, deleted together when the message becomes dead, and inserted again by a replay.
+// The intake's row is never deleted if its handler has had other effects; see [rowformat.Intake.Retained].
 //
 // [Memory] has no such component, because it cannot serve a throttled consumer.
 type sqlIntakes struct {
-	db         *sqlrun.Runner
-	dedup      *sqlDedup
-	findRecord string
+	db    *sqlrun.Runner
+	dedup *sqlDedup
+
+	// A custom dialect can lack these statements.
+	findRecord    string
+	relabelRecord string
+	countWrites   string
+}
+
+func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
+	return sqlIntakes{
+		db:            db,
+		dedup:         dedup,
+		findRecord:    db.Choose("find_record"),
+		relabelRecord: db.Choose("relabel_record"),
+		countWrites:   db.Choose("count_writes"),
+	}
 }
 
 // release deletes the intake's inbox row. Every transition that deletes an accepted message's inbox row calls it,
 // except in [byCopy]. in is nil if the message has passed no intake.
 func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
-	if !in.HasRow() {
+	if !in.HasRow() || in.Retained {
 		return nil
 	}
 	// Without the inbox row, an earlier failure in the intake would be listed and counted again. A copy that awaits

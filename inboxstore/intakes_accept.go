@@ -82,13 +82,14 @@ func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelope
 		return nil, wrap("accept", err)
 	}
 	encoded := withMetadata(e, rowformat.EncodeMap(consumer, e.Message.UUID, e.Message, origin))
-	results, err := q.sqlQueue.appendStored(ctx, consumer, []outboxstore.Envelope{encoded})
+
+	results, keptKnown, err := q.appendSuperseding(ctx, encoded, e.Message, known)
 	switch {
 	case err != nil:
 		return nil, err
 	case results[0].Outcome != outboxstore.Enqueued:
 		return results, q.skip(ctx, e, &results[0])
-	case known != nil && known.message.UUID != e.Message.UUID: // a replay of that row would run the message again
+	case known != nil && !keptKnown && known.message.UUID != e.Message.UUID: // a replay of that row would run the message again
 		err = q.db.Borrowed(func(ctx context.Context) error {
 			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(known.seq))
 			return err

@@ -52,7 +52,7 @@ func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, 
 		countQueues: db.Has("count_queues"), countRetrying: db.Choose("count_retrying"), countByTopic: db.Choose("count_by_topic"),
 		findUnprocessed: db.Choose("find_unprocessed"),
 	}
-	s.intakes = sqlIntakes{db, dedup, db.Choose("find_record")}
+	s.intakes = newSQLIntakes(db, dedup)
 	s.listeners.accepted = func(consumer string) waker { return s.of(consumer) }
 	s.startOnce = s.startUnrecorded
 	if db.Has("start") {

@@ -71,6 +71,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	if s.configErr = s.build(); s.configErr == nil {
 		api.Lanes, api.Parts, api.PurgeLag = s.ordering, sqlParts{s.dedup, s.retries.transitions}, s.retention.lag
 		api.ReadCopy, api.MoveCopy = s.retries.readCopy, s.retries.moveCopy
+		api.Intakes = s.queue.intakes
 	}
 	s.handle = api.Handle()
 	return s

@@ -40,6 +40,7 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	j.ctx = &j.number
 	msg.SetContext(j.ctx)
 	j.policy = j.newPolicy()
+	j.record.Delivery.Reuse = j
 	details := &j.record.Details
 	details.KeepPayloads = a.keeper != nil && j.record.Delivery.Stored == nil
 	if details.OrderingKey = j.policy.OrderingKey; details.OrderingKey != "" {

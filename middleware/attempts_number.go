@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/middleware/internal/bounded"
@@ -90,6 +91,8 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	if e.finder == nil {
 		return 0, fmt.Errorf("attempt: the inbox store has no Find method to read the failure count: %w. %s", errors.ErrUnsupported, pipeline.UnwrapRemedy)
 	}
+
+	ctx = txmark.Unobserved(ctx) // reading the count is no effect of the handler
 	failures := 0
 	for _, id := range e.seam.countedIDs(c.queued) {
 		found, err := e.finder.Find(delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true}), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})

@@ -34,6 +34,12 @@ func warnOfReuse(j *job) {
 	}
 }
 
+// ReportReusedID implements [delivery.ReuseReporter].
+func (j *job) ReportReusedID() error {
+	warnOfReuse(j)
+	return logIDReused.Err(j.cfg.Logger, fields(j.record.Delivery.Entry().Key))
+}
+
 func deadReusedLine() logline.Error {
 	line := logDeadInvalid
 	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate. Otherwise replay it by its row number."

@@ -137,8 +137,13 @@ func (t *batchTx) call(ctx context.Context) error {
 		messages[i], contexts[i] = m.msg, m.msg.Context()
 	}
 	ctx = delivery.WithTenant(ctx, commonTenant(t.fresh))
+
 	var produced []*message.Message
-	if produced, handlerErr = t.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages); handlerErr == nil {
+	t.beginEffects()
+	produced, handlerErr = t.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages)
+	t.endEffects(len(produced) > 0)
+
+	if handlerErr == nil {
 		for i, m := range t.fresh {
 			if err := beforeCommit(contexts[i], m.key); err != nil {
 				return err
@@ -147,6 +152,24 @@ func (t *batchTx) call(ctx context.Context) error {
 		handlerErr = stage(ctx, t.b.cfg.Outbox, produced)
 	}
 	return handlerErr
+}
+
+// beginEffects calls [delivery.Effects.Begin] for all messages. That includes duplicates, because the batch's context
+// has the delivery of the first message.
+func (t *batchTx) beginEffects() {
+	for _, m := range t.members {
+		delivery.In(m.ctx).Effects().Begin()
+	}
+}
+
+// endEffects gives every message the effects of the whole batch. A batch handler can write for one message with the
+// context of another.
+func (t *batchTx) endEffects(hasOutput bool) {
+	found := slices.ContainsFunc(t.members, func(m *member) bool { return delivery.In(m.ctx).Effects().Found() })
+
+	for _, m := range t.members {
+		delivery.In(m.ctx).Effects().End(found || hasOutput)
+	}
 }
 
 // commonTenant returns the tenant of the members, or "" if they have different tenants.

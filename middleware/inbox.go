@@ -143,7 +143,12 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 		return nil, err
 	}
 	defer h.countFailure()
+
+	effects := delivery.In(h.ctx).Effects()
+	effects.Begin()
 	produced, h.err = next(msg)
+	effects.End(len(produced) > 0)
+
 	if err := h.complete(msg); err != nil {
 		return nil, err
 	}
@@ -255,12 +260,20 @@ func (h *handling) complete(msg *message.Message) error {
 	return nil
 }
 
-// beforeCommit calls [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values of the delivery's context.
+// beforeCommit calls [delivery.Effects.BeforeCommit] and [delivery.Delivery.BeforeCommit]. ctx has the transaction
+// and the values of the delivery's context.
 func beforeCommit(ctx context.Context, key inbox.Key) error {
-	if d := delivery.In(ctx); d != nil {
-		if call := d.BeforeCommit.Load(); call != nil {
-			return pipeline.AfterSuccess((*call)(ctx, key))
-		}
+	d := delivery.In(ctx)
+	if d == nil {
+		return nil
+	}
+
+	if err := d.Effects().BeforeCommit(ctx); err != nil {
+		return pipeline.AfterSuccess(err)
+	}
+
+	if call := d.BeforeCommit.Load(); call != nil {
+		return pipeline.AfterSuccess((*call)(ctx, key))
 	}
 	return nil
 }

@@ -192,10 +192,14 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	timeout := h.watchTimeout(ctx, msg)
 	defer timeout.stop()
 
+	effects := delivery.In(ctx).Effects()
+	effects.Begin()
+
 	err = errUnfinished
 	produced, err = next(msg)
 	canceled := ctx.Err() // read first, because stopRenewing can wait for a renewal until the time limit has expired
 	timeout.stop()
+	effects.End(len(produced) > 0 || failures.Any())
 
 	err = unlessNacked(msg, err)
 	began = h.metrics.Handler.Since(ctx, began, h.key.Consumer)

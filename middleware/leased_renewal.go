@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -21,6 +22,8 @@ var errRenewalOutage = errors.New("the database was unavailable")
 // renew extends the lease every quarter of its duration, until stop is called or ctx is canceled.
 // It calls lose if the handler must stop.
 func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop func()) {
+	ctx = txmark.Unobserved(ctx)
+
 	if claim, ok := h.key.Claim.(delivery.Starter); ok {
 		return h.watchClaim(ctx, claim, lose)
 	} else if h.key.Claim != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
@@ -74,5 +75,7 @@ func stage(ctx context.Context, outbox Stager, produced []*message.Message) erro
 	if topic == "" {
 		return ErrNoPublishTopic
 	}
+
+	txmark.NoteEffect(ctx)
 	return pipeline.AfterSuccess(outbox.Stage(output.WithoutDelay(ctx), topic, produced...))
 }

@@ -309,7 +309,12 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 		}
 	}()
 	start := time.Now()
+
+	effects := delivery.In(m.ctx).Effects()
+	effects.Begin()
 	produced, err := t.call(own, m.msg)
+	effects.End(len(produced) > 0)
+
 	t.deadlines.recordTogether(m, start)
 	if took := time.Since(start); len(t.ran) == 1 || took < t.quickest {
 		t.quickest = took

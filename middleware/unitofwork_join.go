@@ -83,7 +83,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		if err := u.checkJoinedIsolation(ctx); err != nil {
 			return err
 		}
-		msg.SetContext(ctx)
+		msg.SetContext(txLookupContext{ctx})
 		var err error
 		produced, err = next(msg)
 		returnedNil = err == nil
@@ -151,7 +151,7 @@ func beforeDeadline(ctx, delivered context.Context) (work context.Context, cance
 // providing runs next with the context that [uow.Joined.Provide] returns.
 func providing(provide func(context.Context) context.Context, next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		msg.SetContext(provide(msg.Context()))
+		msg.SetContext(txLookupContext{provide(msg.Context())})
 		return next(msg)
 	}
 }

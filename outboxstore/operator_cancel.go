@@ -9,6 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -122,6 +123,7 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 		return inbox.ChangeResult{}, fmt.Errorf("outboxstore: %s: %w", a.op(), err)
 	}
 	if c := collectorOf(ctx, store.UnitOfWork()); c != nil {
+		txmark.NoteEffect(ctx)
 		result = c.amend(ctx, a, result)
 	}
 	return result, nil

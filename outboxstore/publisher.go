@@ -10,6 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
@@ -184,6 +185,7 @@ func (p publisher) write(to destination, group []Envelope) error {
 	var err error
 	switch {
 	case to.buffer != nil:
+		txmark.NoteEffect(ctx)
 		err = to.buffer.add(group)
 	case to.conn != nil:
 		err = stage(groupContext(group[0]), p.store, group)

@@ -128,6 +128,8 @@ var errOtherPool = fmt.Errorf("%w for this database: the transaction in the cont
 // scopeOf returns the innermost transaction on the pool of w, even if it belongs to another unit of work,
 // such as the result of WithIsolation.
 func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Scope, error) {
+	txmark.NoteUse(ctx)
+
 	value := ctx.Value(contextKey{})
 	innermost, _ := value.(*carried)
 	if value == nil {

@@ -140,6 +140,8 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	txmark.NoteUse(ctx)
+
 	conn := t.conn
 	if w.steps != nil {
 		conn = stepped{conn, w.steps, t}
@@ -156,6 +158,8 @@ func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	txmark.NoteUse(ctx)
+
 	return t.inTurn(t.conn, ambient.Write), nil
 }
 
@@ -215,6 +219,8 @@ func Tx[T any](ctx context.Context) (T, error) {
 	if t.whole != nil && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
 		return zero, errKept
 	}
+	txmark.NoteUse(ctx)
+
 	native, err := t.native(ctx)
 	if err != nil {
 		return zero, err
@@ -260,6 +266,8 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	case t.done.Load():
 		return errKept
 	}
+	txmark.NoteEffect(ctx)
+
 	if t.session() == nil {
 		t.addHook(h)
 	} else { // the rollback of another goroutine's savepoint must not drop h

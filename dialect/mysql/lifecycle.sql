@@ -157,3 +157,19 @@ STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.
 -- Arguments: $1 consumer, $2 message ID.
 -- name: find_unprocessed
 SELECT seq, state, payload, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2 AND state <> 'processed';
+
+-- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
+-- It runs in the transaction of an intake.
+--
+-- Arguments: $1 sequence number, $2 message ID, $3 metadata, $4 error text or NULL.
+-- name: relabel_record
+UPDATE inbox_stored AS o SET o.message_id = $2, o.metadata = $3, o.last_error = $4 WHERE o.seq = $1;
+
+-- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
+-- also in a function or a trigger. Without a row, the number of writes is unknown.
+--
+-- It counts statements, because MySQL's counters of rows include the temporary tables of a query.
+-- MySQL's performance_schema omits the counters of statements.
+-- name: count_writes
+SHOW SESSION STATUS WHERE Variable_name IN ('Com_insert', 'Com_insert_select', 'Com_replace', 'Com_replace_select',
+    'Com_update', 'Com_update_multi', 'Com_delete', 'Com_delete_multi', 'Com_load');

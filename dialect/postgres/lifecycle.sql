@@ -177,3 +177,23 @@ WHERE consumer = ANY (ARRAY(SELECT name FROM queues WHERE {is_retry_queue name})
 -- name: find_unprocessed
 SELECT seq, state, payload, metadata FROM {stored_by_id s.consumer = $1::text AND s.message_id BETWEEN $2::text AND $2::text}
 WHERE state <> 'processed';
+
+-- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
+-- It runs in the transaction of an intake.
+--
+-- Arguments: $1 sequence number, $2 message ID, $3 metadata, $4 error text or NULL.
+-- name: relabel_record
+UPDATE inbox_stored SET message_id = $2::text, metadata = $3::text, last_error = $4::text WHERE seq = $1::bigint;
+
+-- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
+-- also in a function or a trigger. Without a row, the number of writes is unknown.
+--
+-- A write locks its table in a stronger mode than a read does, so the locks name the tables whose counters can change.
+-- The number of locks covers writes that have no counter, such as TRUNCATE.
+-- name: count_writes
+SELECT 'writes'::text,
+       (count(*) + coalesce(sum(pg_stat_get_xact_tuples_inserted(relation) + pg_stat_get_xact_tuples_updated(relation)
+                                + pg_stat_get_xact_tuples_deleted(relation)), 0))::bigint
+FROM pg_catalog.pg_locks
+WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode NOT IN ('AccessShareLock', 'RowShareLock')
+HAVING current_setting('track_counts')::boolean;

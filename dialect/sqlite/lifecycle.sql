@@ -154,3 +154,17 @@ WHERE {is_retry_queue q.name} AND {selective o.consumer = q.name} AND {other_id 
 -- Arguments: ?1 consumer, ?2 message ID.
 -- name: find_unprocessed
 SELECT seq, state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND state <> 'processed';
+
+-- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
+-- It runs in the transaction of an intake.
+--
+-- Arguments: ?1 sequence number, ?2 message ID, ?3 metadata, ?4 error text or NULL.
+-- name: relabel_record
+UPDATE inbox_stored SET message_id = ?2, metadata = ?3, last_error = ?4 WHERE seq = ?1;
+
+-- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
+-- also in a function or a trigger. Without a row, the number of writes is unknown.
+--
+-- SQLite counts the changed rows of each connection.
+-- name: count_writes
+SELECT 'writes', total_changes();

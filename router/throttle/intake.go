@@ -16,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
@@ -33,9 +34,9 @@ import (
 // give the copies of a message the same ID, tenant and key. If it changes only the tenant, the key keeps
 // its original scope.
 //
-// A message reserves its ID and key until it is dead. It can then pass the intake again, so neither describe
-// nor a handler that wraps the intake may have other effects. Such a handler may call several intakes,
-// always in the same order.
+// A message reserves its ID and key until it is dead, and can then pass the intake again. A handler may wrap the
+// intake, and may call several intakes, always in the same order. If that handler has output or uses its transaction,
+// or if describe writes, the ID and key stay reserved after a death, so that those effects do not repeat.
 //
 // Messages keep their order only if describe sets an ordering key, which may be binary, and the handler's
 // subscriber delivers that key in order.
@@ -49,7 +50,9 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 		if in := &t.opts.Intake; in.HasRow() && in.Consumer == consumer { // Accept would skip the message as a duplicate of itself
 			return fmt.Errorf("throttle: the intake handler and its target are both the consumer %q; give the handler another consumer name", consumer)
 		}
-		if err := t.apply(describe, delivery.Of(msg)); err != nil {
+
+		ctx := txmark.Unobserved(msg.Context()) // the intake's own statements are not among the handler's other effects
+		if err := t.apply(ctx, describe, delivery.Of(msg)); err != nil {
 			return err
 		}
 		if t.ordered && t.envelope.OrderingKey == "" {
@@ -57,7 +60,7 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 				logOrderNotKept.Log(t.logger, t.fields())
 			}
 		}
-		return t.commit(msg.Context())
+		return t.commit(ctx)
 	}
 }
 
@@ -66,8 +69,9 @@ type transfer struct {
 	store    inboxstore.Acceptor
 	envelope outboxstore.Envelope
 	opts     delivery.IntakeOptions
-	ordered  bool // the intake receives its broker's messages in order
-	earlier  int  // see delivery.NoteTransfer
+	effects  *delivery.Effects // of the handler's run; nil without a delivery
+	ordered  bool              // the intake receives its broker's messages in order
+	earlier  int               // see delivery.NoteTransfer
 	service  string
 	logger   watermill.LoggerAdapter
 }
@@ -83,6 +87,10 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 	if handler, ok := delivery.RouteIn(ctx).Handler.(throttled.Handler); ok {
 		t.logger, t.ordered = handler.Logger(), handler.KeepsOrder() && (stored == nil || stored.Broker)
 		t.service, t.opts.MayBeHooked = handler.Service(), stored != nil || handler.DeadHook() != nil
+	}
+	if d := delivery.Of(msg); d != nil {
+		t.effects = d.Effects()
+		t.opts.Reuse = d.Reuse
 	}
 	t.logger = logline.OrDefault(t.logger)
 	return t
@@ -109,11 +117,11 @@ func keepsIdentical(msg *message.Message) bool {
 	return d != nil && (d.KeepIdentical || d.Stored != nil && d.Stored.AheadOfOffset)
 }
 
-// apply lets describe change the envelope. Both arguments may be nil.
-func (t *transfer) apply(describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
+// apply lets describe change the envelope. describe and d may be nil.
+func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
 	e, in, topic := &t.envelope, &t.opts.Intake, t.envelope.Topic
 	if describe != nil {
-		if err := describe(e); err != nil {
+		if err := t.watchWrites(ctx, func() error { return describe(e) }); err != nil {
 			return err
 		}
 	}
@@ -168,6 +176,8 @@ type earlyError struct{ error }
 func (e earlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
 
 func (t *transfer) accept(ctx context.Context) error {
+	t.retainRowAfterEffects()
+
 	e, in := t.envelope, &t.opts.Intake
 	if in.IdempotencyKey == "" || e.IdempotencyKey != in.IdempotencyKey || e.Tenant == in.Tenant {
 		return t.insert(ctx, e)

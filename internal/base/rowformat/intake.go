@@ -9,7 +9,7 @@ import (
 )
 
 // Intake identifies a message as a handler of throttle.Intake received it. The intake's consumer has an inbox row
-// with this identity, except while the message is dead.
+// with this identity, except while the message is dead; see also [Intake.Retained].
 type Intake struct {
 	Consumer string `json:"consumer"`
 	// MessageID is empty if the intake has no inbox row. Consumer is then the name of its handler.
@@ -30,6 +30,9 @@ type Intake struct {
 	// Hooked is set if the dead hook had committed under the intake's name. That record can be purged once the
 	// message has left the intake.
 	Hooked bool `json:"hooked,omitempty"`
+	// Retained is set if the intake's handler has had other effects. Its inbox row then stays while the message is
+	// dead, because another delivery would repeat those effects.
+	Retained bool `json:"retained,omitempty"`
 }
 
 // HasRow reports whether the intake deduplicates. in may be nil.

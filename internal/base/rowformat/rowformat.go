@@ -17,6 +17,7 @@
 //  4. "reused-" IDs that can be found by the original ID, and a stripped row for every erased message.
 //  5. The ack deadline of the first delivery in the delivery header.
 //  6. A delivery header for messages from an intake, and their scoped idempotency keys.
+//  7. In that header, whether the intake's inbox row outlasts the message's death.
 //
 // Other packages define these stored values:
 //

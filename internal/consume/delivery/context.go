@@ -8,6 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
 // parentCache holds the properties of the parent context that every stage and statement reads. Each read would
@@ -47,6 +48,9 @@ type deliveryKey struct{}
 func (d *Delivery) Value(key any) any {
 	if key == (deliveryKey{}) {
 		return d
+	}
+	if key == (txmark.ObserverKey{}) {
+		return &d.effects
 	}
 	if d.parent.handlerName != nil && key == handlerNameKey {
 		return d.parent.handlerName

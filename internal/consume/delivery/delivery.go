@@ -38,6 +38,8 @@ type Delivery struct {
 	FailureLogged atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
+	// Reuse is set while middleware.Attempts runs the delivery.
+	Reuse ReuseReporter
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
 	BeforeCommit atomic.Pointer[func(context.Context, inbox.Key) error]
 	// AfterJoin is set while the delivery runs in a joined transaction. It collects the functions that
@@ -53,6 +55,7 @@ type Delivery struct {
 	bind    sync.Once // sets handler
 	handler string
 	parent  parentCache
+	effects Effects
 
 	mu        sync.Mutex
 	begun     bool // a pipeline has adopted the delivery

@@ -22,6 +22,29 @@ type IntakeOptions struct {
 	KeepIdentical bool
 	// HoldsRow is set if the transaction has marked the intake's inbox row as processed.
 	HoldsRow bool
+	// Reuse, if set, is told if the message supersedes a dead message that has its ID and another payload.
+	Reuse ReuseReporter
+}
+
+// A ReuseReporter applies a consumer's rules for reused message IDs.
+type ReuseReporter interface {
+	// ReportReusedID logs message_id_reused. With Strict, it returns the error with which the superseded payload
+	// must be stored as a dead letter. Otherwise it returns nil.
+	ReportReusedID() error
+}
+
+// IntakeStore has the operations of the inbox store that only throttle.Intake calls. They use the transaction of ctx.
+type IntakeStore interface {
+	// CountWrites returns a number that changes whenever the transaction writes.
+	CountWrites(ctx context.Context) (WriteCount, error)
+	// Retain keeps the inbox row of in from being deleted when the target's message with the given ID becomes dead.
+	Retain(ctx context.Context, target, id string, in rowformat.Intake) error
+}
+
+// WriteCount is the result of [IntakeStore.CountWrites].
+type WriteCount struct {
+	Writes int64
+	Known  bool // false if the database or the dialect does not count writes
 }
 
 // transfers lists the messages that a delivery has passed to intakes.

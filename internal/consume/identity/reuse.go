@@ -197,7 +197,7 @@ func (r Record) reused(key inbox.Key) Record {
 	d := r.Delivery
 	r.Key = inbox.Key{
 		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
-		MessageID: reusedID(key, d.Original.Payload),
+		MessageID: ReusedID(key, d.Original.Payload),
 	}
 	r.Details, r.Distinction = delivery.Details{UUID: d.Original.UUID}, ""
 	return r.storable()

@@ -15,7 +15,8 @@ const (
 	afterDigits  = "W" // sorts after every character of a digest
 )
 
-func reusedID(key inbox.Key, payload []byte) string {
+// ReusedID returns the ID under which a payload is stored if its key belongs to another message.
+func ReusedID(key inbox.Key, payload []byte) string {
 	from, _ := ReusedRange(key.MessageID)
 	return from + digest(key.MessageID + "\x00" + key.IdempotencyKey + "\x00" + string(payload))[:halfDigest]
 }

@@ -22,6 +22,7 @@ type Inbox struct {
 	Parts    identity.PartStore
 	ReadCopy identity.CopyReader
 	MoveCopy identity.CopyMover
+	Intakes  delivery.IntakeStore
 	PurgeLag purge.Probe
 	Erase    erasure.Inbox
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -72,7 +73,7 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 func (c *Cache) Verify(ctx context.Context, name string) (paused bool, err error) {
 	last := c.Last()
 	if !last.trusted() {
-		last, err = c.read(ctx)
+		last, err = c.read(txmark.Unobserved(ctx))
 	}
 	return last.Has(name), err
 }

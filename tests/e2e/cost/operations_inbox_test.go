@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -123,6 +124,22 @@ var inboxOperations = []operation{
 			check(f.in.Bury(ctx, dead(keys[0])))
 		})
 		equal(1, must(f.in.ReplayDead(ctx, seq)).Changed)
+		equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
+	}},
+	{"inbox: retain the inbox row of an intake", func(ctx context.Context, f *fixture) {
+		e := f.accepted()
+		intake := rowformat.Intake{Consumer: "intake", MessageID: f.id()}
+		opts := delivery.IntakeOptions{Target: e.Consumer, HoldsRow: true, Intake: intake}
+		intakes := storeapi.InboxOf(f.in).Intakes
+
+		f.transaction(ctx, func(ctx context.Context) {
+			before := must(intakes.CountWrites(ctx))
+			must(f.in.Accept(delivery.WithStoreOptions(ctx, opts), e))
+			equal(true, must(intakes.CountWrites(ctx)).Writes > before.Writes)
+
+			check(intakes.Retain(ctx, e.Consumer, e.Message.UUID, intake))
+		})
+
 		equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
 	}},
 	{"inbox: retry and replay a broker's message", func(ctx context.Context, f *fixture) {

@@ -1,0 +1,93 @@
+package inboxstore
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// CountWrites implements [delivery.IntakeStore].
+func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error) {
+	var count delivery.WriteCount
+	err := s.db.Each(ctx, s.countWrites, nil, func(scan sqlrun.Scan) error {
+		var name string
+		var writes int64
+		if err := scan(&name, &writes); err != nil {
+			return err
+		}
+
+		count.Writes += writes
+		count.Known = true
+		return nil
+	})
+	if err != nil {
+		return delivery.WriteCount{}, wrap("count the writes of the intake's function", err)
+	}
+	return count, nil
+}
+
+// Retain implements [delivery.IntakeStore].
+func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.Intake) error {
+	// If the target has skipped the message as a duplicate, Accept has deleted the intake's inbox row.
+	if _, err := s.reserve(ctx, &in); err != nil {
+		return wrap("retain the intake's deduplication record", err)
+	}
+
+	err := writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
+		return s.markRetained(ctx, target, id, in, text)
+	})
+	return wrap("retain the intake's deduplication record", err)
+}
+
+// markRetained sets [rowformat.Intake.Retained] in the target's row with the given ID, if that row belongs to in.
+func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowformat.Intake, text textFunc) error {
+	var seq int64
+	found, err := s.db.Row(ctx, s.findRecord, []any{target, id}, &seq, new(string))
+	if err != nil {
+		return err
+	}
+	if !found {
+		return nil
+	}
+
+	r, err := s.lockIdle(ctx, seq)
+	if err != nil {
+		return err
+	}
+	if r == nil {
+		return nil
+	}
+
+	from := r.origin.Intake
+	if !from.HasRow() || from.Consumer != in.Consumer || from.MessageID != in.MessageID {
+		return nil
+	}
+
+	from.Retained = true
+	return s.relabel(ctx, r, text)
+}
+
+// lockIdle locks and loads a stored message without its payload. It returns nil if the row is gone or leased.
+func (s sqlIntakes) lockIdle(ctx context.Context, seq int64) (*record, error) {
+	const noLeaseToken = ""
+
+	r := &record{seq: seq}
+	found, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, r.lockedColumns()...)
+	if err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, nil
+	}
+
+	r.decode()
+	return r, nil
+}
+
+// relabel saves the message ID, the delivery header and the error of r, whose row the caller has locked.
+func (s sqlIntakes) relabel(ctx context.Context, r *record, text textFunc) error {
+	_, err := s.db.Exec(ctx, s.relabelRecord, r.seq, r.key.MessageID, text(r.metadata()), nullable(text(r.lastError.String)))
+	return err
+}

@@ -1,0 +1,111 @@
+package inboxstore
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// A death frees the intake's inbox row, so another payload with the dead message's ID passes the intake. Its append
+// replaces the dead row in the target. As for a consumer without an intake, the router then logs message_id_reused,
+// and Strict stores the first payload as a "reused-" dead letter.
+
+// appendSuperseding appends encoded, the envelope of msg. known is the target's unprocessed row with that ID, or nil.
+// keptKnown reports whether that row has become a "reused-" dead letter.
+func (q intakeQueue) appendSuperseding(ctx context.Context, encoded outboxstore.Envelope, msg *message.Message, known *record) (results []outboxstore.Result, keptKnown bool, err error) {
+	var moved *record // as it was before the move
+	if cause := q.reportReuse(msg, known); cause != nil {
+		err := writeNested(ctx, q.db, func(ctx context.Context, text textFunc) (err error) {
+			moved, err = q.moveAside(ctx, known, cause, text)
+			return err
+		})
+		if err != nil {
+			return nil, false, wrap("store the superseded message", err)
+		}
+	}
+
+	results, err = q.sqlQueue.appendStored(ctx, q.opts.Target, []outboxstore.Envelope{encoded})
+	if err != nil {
+		return nil, false, err
+	}
+
+	// A message that is skipped because of its idempotency key supersedes nothing, so the dead row gets its ID back.
+	if moved != nil && results[0].Outcome != outboxstore.Enqueued {
+		err := writeNested(ctx, q.db, func(ctx context.Context, text textFunc) error {
+			return q.intakes.relabel(ctx, moved, text)
+		})
+		return results, false, wrap("accept", err)
+	}
+	return results, moved != nil, nil
+}
+
+// reportReuse calls [delivery.ReuseReporter.ReportReusedID] if msg supersedes known, and returns its result.
+func (q intakeQueue) reportReuse(msg *message.Message, known *record) error {
+	if q.opts.Reuse == nil || !q.supersedes(msg, known) {
+		return nil
+	}
+	return q.opts.Reuse.ReportReusedID()
+}
+
+// supersedes reports whether msg is a different message with the ID of known, a dead message from the same intake.
+// known may be nil.
+func (q intakeQueue) supersedes(msg *message.Message, known *record) bool {
+	if known == nil || known.state != recordDead || !q.isSameMessage(known.origin.Intake) {
+		return false
+	}
+
+	in := &q.opts.Intake
+	from := known.origin.Intake
+	if in.IdempotencyKey != "" && from.IdempotencyKey != "" {
+		return in.IdempotencyKey != from.IdempotencyKey || in.Tenant != from.Tenant
+	}
+
+	// The digest is that of the broker's payload. A requeue from the dead-letter topic has the stored payload
+	// instead, which the intake's middlewares or its function may have changed.
+	if isDeadLetter(msg) && bytes.Equal(msg.Payload, known.message.Payload) {
+		return false
+	}
+	return !bytes.Equal(in.Digest, from.Digest)
+}
+
+// moveAside gives the dead row of known a "reused-" ID and the error cause. It returns the row as it was before,
+// or nil if it has not moved the row.
+func (q intakeQueue) moveAside(ctx context.Context, known *record, cause error, text textFunc) (*record, error) {
+	original, err := q.intakes.lockIdle(ctx, known.seq)
+	if err != nil {
+		return nil, err
+	}
+	if original == nil || original.state != recordDead { // an operator has replayed or discarded it since the lookup
+		return nil, nil
+	}
+
+	moved := *original
+	moved.key.MessageID = ident.ReusedID(original.key, known.message.Payload)
+	moved.lastError.String = inbox.Clean(cause.Error(), MaxErrorLength)
+
+	// The intake's inbox row now belongs to the second payload, so this row's replay or death must not change it.
+	from := *known.origin.Intake
+	if from.UUID == nil {
+		from.UUID = []byte(from.MessageID)
+	}
+	from.MessageID = ""
+	moved.origin.Intake = &from
+
+	taken, err := q.db.Row(ctx, q.intakes.findRecord, []any{q.opts.Target, moved.key.MessageID}, new(int64), new(string))
+	if err != nil {
+		return nil, err
+	}
+	if taken { // an earlier reuse of the ID has already stored this payload
+		return nil, nil
+	}
+
+	if err := q.intakes.relabel(ctx, &moved, text); err != nil {
+		return nil, err
+	}
+	return original, nil
+}

@@ -1,0 +1,34 @@
+package txmark
+
+import "context"
+
+// An Observer learns what application code does with a context, as far as the library can see it.
+// The library cannot see the statements that run on a driver's transaction.
+type Observer interface {
+	// UsedDatabase is called before a call gets a transaction or an ambient database, with which it can read or write.
+	UsedDatabase()
+	// AddedEffect is called for an effect that takes place when the handler's work commits, such as a buffered message.
+	AddedEffect()
+}
+
+// ObserverKey is the context key of the [Observer].
+type ObserverKey struct{}
+
+// NoteUse calls [Observer.UsedDatabase] if ctx has an observer.
+func NoteUse(ctx context.Context) {
+	if observer, ok := ctx.Value(ObserverKey{}).(Observer); ok {
+		observer.UsedDatabase()
+	}
+}
+
+// NoteEffect calls [Observer.AddedEffect] if ctx has an observer.
+func NoteEffect(ctx context.Context) {
+	if observer, ok := ctx.Value(ObserverKey{}).(Observer); ok {
+		observer.AddedEffect()
+	}
+}
+
+// Unobserved returns a context for the library's own statements during a handler's run.
+func Unobserved(ctx context.Context) context.Context {
+	return context.WithValue(ctx, ObserverKey{}, nil)
+}

@@ -1,0 +1,111 @@
+package delivery
+
+import (
+	"context"
+	"sync"
+)
+
+// Effects records whether a run of the handler has done anything besides calling throttle.Intake. The death of a
+// throttled message frees the intake's inbox row, so that the message can pass the handler again. That would repeat
+// any other effect of the handler, so the row of such a run must stay.
+//
+// A run has effects if it has output, registers an after-commit callback, or uses the database with its context.
+// The exception is an intake's describe function, whose writes the database counts; see [Effects.Measure].
+//
+// Effects is the txmark.Observer of a delivery's context. All methods accept a nil receiver.
+type Effects struct {
+	mu      sync.Mutex
+	running bool // uses before and after the handler are the library's own
+	found   bool
+	onUse   func()                        // see Measure
+	retain  []func(context.Context) error // see IfFound
+}
+
+// Effects returns the record of the handler's latest run. d may be nil.
+func (d *Delivery) Effects() *Effects {
+	if d == nil {
+		return nil
+	}
+	return &d.effects
+}
+
+// Begin is called directly before each run of the handler.
+func (e *Effects) Begin() {
+	e.locked(func() {
+		e.running = true
+		e.found = false
+		e.retain = nil
+	})
+}
+
+// End is called when the handler has returned. hasOutput is set if it has returned messages.
+func (e *Effects) End(hasOutput bool) {
+	e.locked(func() {
+		e.running = false
+		e.found = e.found || hasOutput
+	})
+}
+
+// Found reports whether the run has had an effect so far.
+func (e *Effects) Found() (found bool) {
+	e.locked(func() { found = e.found })
+	return found
+}
+
+// AddedEffect implements txmark.Observer.
+func (e *Effects) AddedEffect() {
+	e.locked(func() { e.found = e.found || e.running })
+}
+
+// UsedDatabase implements txmark.Observer.
+func (e *Effects) UsedDatabase() {
+	var onUse func()
+	e.locked(func() { onUse = e.onUse })
+
+	if onUse != nil {
+		onUse()
+		return
+	}
+	e.AddedEffect()
+}
+
+// Measure calls fn. During that call, a use of the database calls onUse instead of counting as an effect.
+// The caller must then find out whether fn has written, and call AddedEffect if it has.
+func (e *Effects) Measure(onUse func(), fn func() error) error {
+	e.locked(func() { e.onUse = onUse })
+	defer e.locked(func() { e.onUse = nil })
+
+	return fn()
+}
+
+// IfFound registers retain, which [Effects.BeforeCommit] calls if the run turns out to have effects.
+func (e *Effects) IfFound(retain func(context.Context) error) {
+	e.locked(func() { e.retain = append(e.retain, retain) })
+}
+
+// BeforeCommit is called after End, in the transaction that marks the message as processed.
+func (e *Effects) BeforeCommit(ctx context.Context) error {
+	var due []func(context.Context) error
+	e.locked(func() {
+		if e.found {
+			due = e.retain
+		}
+	})
+
+	for _, retain := range due {
+		if err := retain(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *Effects) locked(fn func()) {
+	if e == nil {
+		return
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	fn()
+}

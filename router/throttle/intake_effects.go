@@ -1,0 +1,83 @@
+package throttle
+
+import (
+	"context"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+)
+
+// This file keeps the other effects of an intake's handler from repeating; see [delivery.Effects].
+
+// watchWrites calls describe, and records an effect if describe writes in the handler's transaction, which is that of ctx.
+//
+// Functions often read there, for example to look up a tenant, and only the database can tell a read from a write.
+// watchWrites therefore compares the session's count of writes before the first use of the transaction and after
+// describe. A function that does not use the transaction costs no statement.
+func (t *transfer) watchWrites(ctx context.Context, describe func() error) error {
+	intakes := storeapi.InboxOf(t.store).Intakes
+	if intakes == nil || !t.opts.Intake.HasRow() {
+		return describe()
+	}
+
+	var (
+		firstUse  sync.Once
+		measured  bool
+		before    delivery.WriteCount
+		beforeErr error
+	)
+	countBefore := func() {
+		// A leased handler has no transaction. It runs at least once, so its own transactions can repeat anyway.
+		if optional.InTransaction(ctx, t.store.UnitOfWork()) {
+			measured = true
+			before, beforeErr = intakes.CountWrites(ctx)
+		}
+	}
+
+	describeErr := t.effects.Measure(func() { firstUse.Do(countBefore) }, describe)
+	firstUse.Do(func() {}) // waits for a count that another goroutine has begun, and prevents a later one
+	if !measured {
+		return describeErr
+	}
+
+	// The count is also needed after an error, because a handler can ignore that error and commit.
+	after, afterErr := intakes.CountWrites(ctx)
+	if !before.Known || before != after {
+		t.effects.AddedEffect()
+	}
+
+	switch {
+	case describeErr != nil:
+		return describeErr
+	case beforeErr != nil:
+		return classify(beforeErr)
+	}
+	return classify(afterErr)
+}
+
+// retainRowAfterEffects makes sure that the intake's inbox row outlasts the message's death if the handler has effects.
+// It is called before the message is stored.
+func (t *transfer) retainRowAfterEffects() {
+	in := &t.opts.Intake
+	intakes := storeapi.InboxOf(t.store).Intakes
+	if intakes == nil || !in.HasRow() {
+		return
+	}
+
+	if t.effects.Found() {
+		in.Retained = true
+		return
+	}
+
+	// The handler can still write or return messages after the intake has returned.
+	t.effects.IfFound(func(ctx context.Context) error {
+		err := intakes.Retain(ctx, t.opts.Target, t.envelope.Message.UUID, *in)
+		if pipeline.MayCommitDespite(err) {
+			return nil
+		}
+		return classify(err)
+	})
+}

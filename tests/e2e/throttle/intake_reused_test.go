@@ -1,0 +1,143 @@
+package throttle
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/router"
+	"github.com/watermill-inbox/watermill-inbox/router/routertest"
+	"github.com/watermill-inbox/watermill-inbox/router/throttle"
+)
+
+// till charges the payloads of the topic "payments", with or without an intake.
+type till struct {
+	*site
+	*routertest.Harness
+	declines bool
+	charged  []string
+}
+
+func newTill(s *site, strict, throttled bool) *till {
+	p := &till{site: s}
+	p.Harness = routertest.New(s.t, router.Config{Inbox: s.inbox, Strict: strict, AcceptWarnings: []string{"database_can_lose_messages"}})
+
+	charge := func(msg *message.Message) error {
+		if p.declines {
+			return errDeclined
+		}
+		p.charged = append(p.charged, string(msg.Payload))
+		return nil
+	}
+
+	subscriber := router.Configure(p.Subscriber, byMetadata(router.SubscriberConfig{}))
+	if throttled {
+		p.Router.AddConsumerHandler("intake", "payments", subscriber, throttle.Intake(s.inbox, consumer, setTenant))
+		p.Router.AddConsumerHandler(consumer, consumer, s.subscriber(s.inbox, oneAtATime), charge)
+	} else {
+		p.Router.AddConsumerHandler(consumer, "payments", subscriber, charge)
+	}
+	return p
+}
+
+func (p *till) decline(msg *message.Message) {
+	p.declines = true
+	defer func() { p.declines = false }()
+
+	require.ErrorIs(p.t, p.Deliver("payments", msg), errDeclined)
+}
+
+func (p *till) deadPayloads() (payloads []string) {
+	for _, row := range p.Dead() {
+		payloads = append(payloads, string(row.Envelope.Message.Payload))
+	}
+	return payloads
+}
+
+// withAndWithoutAnIntake requires the same result from both setups.
+func withAndWithoutAnIntake(t *testing.T, strict bool, test func(*testing.T, *till)) {
+	t.Parallel()
+
+	for name, throttled := range map[string]bool{"intake": true, "direct": false} {
+		t.Run(name, func(t *testing.T) {
+			onEachDatabase(t, func(t *testing.T, s *site) { test(t, newTill(s, strict, throttled)) })
+		})
+	}
+}
+
+// paymentOf returns a message whose ID is always "1".
+func paymentOf(payload, key string) *message.Message {
+	return withPayload(order("1", "", key), payload)
+}
+
+func TestB18_StrictStoresADeadMessageWhoseIDIsReused(t *testing.T) {
+	withAndWithoutAnIntake(t, true, func(t *testing.T, p *till) {
+		p.decline(paymentOf("first", ""))
+
+		require.NoError(t, p.Deliver("payments", paymentOf("second", "")))
+
+		require.Equal(t, []string{"second"}, p.charged)
+		require.Equal(t, []string{"first"}, p.deadPayloads())
+		superseded := p.Dead()[0]
+		require.True(t, strings.HasPrefix(superseded.Envelope.Message.UUID, "reused-"))
+		require.Contains(t, superseded.LastError, "message_id_reused")
+
+		require.Zero(t, p.replayAll(), "a bulk replay skips the row")
+		_, err := p.inbox.ReplayDead(t.Context(), superseded.Seq)
+		require.NoError(t, err)
+		require.NoError(t, p.Advance(0))
+		require.Equal(t, []string{"second", "first"}, p.charged)
+	})
+}
+
+func TestB18_StrictStoresBothPayloadsIfBothAreDeclined(t *testing.T) {
+	withAndWithoutAnIntake(t, true, func(t *testing.T, p *till) {
+		p.decline(paymentOf("first", "x"))
+		p.decline(paymentOf("second", "y"))
+
+		require.ElementsMatch(t, []string{"first", "second"}, p.deadPayloads())
+	})
+}
+
+func TestB18_ResendReplacesItsDeadMessageUnderStrict(t *testing.T) {
+	withAndWithoutAnIntake(t, true, func(t *testing.T, p *till) {
+		p.decline(paymentOf("first", "x"))
+
+		require.NoError(t, p.Deliver("payments", paymentOf("corrected", "x")))
+
+		require.Equal(t, []string{"corrected"}, p.charged)
+		require.Empty(t, p.deadPayloads(), "the idempotency key shows that it is the same payment")
+	})
+}
+
+func TestB18_ReusedIDSupersedesADeadMessageWithoutStrict(t *testing.T) {
+	withAndWithoutAnIntake(t, false, func(t *testing.T, p *till) {
+		p.decline(paymentOf("first", ""))
+
+		require.NoError(t, p.Deliver("payments", paymentOf("second", "")))
+
+		require.Equal(t, []string{"second"}, p.charged)
+		require.Empty(t, p.deadPayloads())
+	})
+}
+
+func TestB18_SkippedPayloadLeavesTheDeadMessageWithItsID(t *testing.T) {
+	onEachDatabase(t, func(t *testing.T, s *site) {
+		p := newTill(s, true, true)
+		p.decline(paymentOf("first", "x"))
+		posted := envelopes("", "", "posted", 1)
+		posted[0].IdempotencyKey = "y"
+		s.accept(posted)
+
+		require.NoError(t, p.Deliver("payments", paymentOf("second", "y")))
+
+		dead, err := s.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+		require.Len(t, dead, 1)
+		require.Equal(t, "1", dead[0].Envelope.Message.UUID)
+		require.Equal(t, errDeclined.Error(), dead[0].LastError)
+	})
+}
