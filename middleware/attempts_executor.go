@@ -67,7 +67,9 @@ func executorOf(msg *message.Message) *executor {
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
 func (e *executor) run() (_ []*message.Message, err error) {
+	err = errGoexit // every return replaces it
 	defer func() { err = e.finish(err) }()
+
 	if e.deadline.applies() {
 		if !e.deadline.awaitEarlier(e.holder.until) {
 			return nil, errOverlap
@@ -113,6 +115,9 @@ var (
 	// errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited
 	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
 	errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
+
+	// errGoexit is the result of a delivery whose goroutine has called runtime.Goexit.
+	errGoexit = fmt.Errorf("%w: the handler called runtime.Goexit", inbox.ErrInterrupted)
 
 	errBegun     = errors.New("the delivery started but did not finish; the process may have crashed")
 	errSwallowed = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
@@ -468,6 +473,9 @@ func (e *executor) finish(err error) error {
 		e.lostLeases.forget(e.record.Key)
 	}
 	if err != nil && e.storeBeforeNack(err) {
+		if errors.Is(err, errGoexit) { // no caller is left to ack, and the outer stages nack as they unwind
+			d.Message.Ack()
+		}
 		err = nil
 	}
 	if !d.Hold.Arrived.IsZero() {
@@ -488,7 +496,9 @@ func (e *executor) storeBeforeNack(cause error) bool {
 	case <-e.policy.Ending:
 	case <-e.ctx.Done():
 	default:
-		return false // the pipeline holds the message
+		if !errors.Is(cause, errGoexit) {
+			return false // the pipeline holds the message
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), countTimeout)
 	defer cancel()

@@ -39,10 +39,15 @@ type application struct {
 	around     []message.HandlerMiddleware // for each delivery of "a"
 	batchError bool                        // a batch handler reports which message has failed
 
+	// On the path "intake", these optional functions run in a unit of work.
+	inIntake    func(context.Context) error // called by the intake's function
+	afterIntake func(context.Context) error // called by the handler that wraps the intake
+
 	// While providerDown is set, the handler and the dead-letter topic fail, and record nothing.
 	providerDown        atomic.Bool
 	hookDown, topicDown atomic.Bool
 	keyInvalid          atomic.Bool
+	outboxTimesOut      atomic.Bool // for the next returned message
 	letters             fake.Publisher
 	position, active    atomic.Int32
 	stalled, proceed    chan struct{}
@@ -224,15 +229,20 @@ func (a *application) script(id string, actions ...action) {
 
 // stall starts the scenario's running step, and waits until that step lets it proceed or ctx is canceled.
 func (a *application) stall(ctx context.Context) error {
-	select {
-	case a.stalled <- struct{}{}:
-	default:
-	}
+	a.markStalled()
+
 	select {
 	case <-a.proceed:
 	case <-ctx.Done():
 	}
 	return ctx.Err()
+}
+
+func (a *application) markStalled() {
+	select {
+	case a.stalled <- struct{}{}:
+	default:
+	}
 }
 
 // A call is a run of the handler.

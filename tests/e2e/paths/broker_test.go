@@ -21,6 +21,7 @@ type broker struct {
 	ctx         context.Context
 	ackDeadline time.Duration
 	setsValue   bool
+	discards    bool // a nack loses the message
 	newUUIDs    bool // each delivery has a different UUID
 	unacked     atomic.Int32
 	newest      atomic.Pointer[subscription]
@@ -33,7 +34,11 @@ type subscription struct {
 }
 
 func (b *broker) TransportProperties(string) transport.Properties {
-	return transport.Properties{Ordering: transport.Unordered, InFlight: 16, AckDeadline: b.ackDeadline}
+	properties := transport.Properties{Ordering: transport.Unordered, InFlight: 16, AckDeadline: b.ackDeadline}
+	if b.discards {
+		properties.Nack = transport.NackDiscards
+	}
+	return properties
 }
 
 func (b *broker) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
@@ -58,7 +63,8 @@ func (b *broker) publish(messages ...*message.Message) {
 	}
 }
 
-func (b *broker) deliver(msg *message.Message) (acked bool) {
+// deliver reports whether the message has left the broker.
+func (b *broker) deliver(msg *message.Message) (removed bool) {
 	s := b.newest.Load()
 	ctx := s.ctx
 	if b.setsValue {
@@ -82,6 +88,7 @@ func (b *broker) deliver(msg *message.Message) (acked bool) {
 		case <-msg.Acked():
 			return true
 		case <-msg.Nacked():
+			return b.discards
 		case <-s.replaced:
 		case <-b.ctx.Done():
 		}

@@ -21,6 +21,7 @@ func (s scope) has(at coordinates) bool {
 }
 
 const (
+	brokers       = "broker, discarding"
 	retryQueue    = "retried, paused, blocked, replayed"
 	acceptedQueue = "accepted, intake"
 )
@@ -88,13 +89,13 @@ var differences = []difference{
 		changes: map[string]outcome{"B12 context value": {seen: "<nil>"}},
 	},
 	{
-		scope:   scope{paths: "broker"},
+		scope:   scope{paths: brokers},
 		rule:    "A delivery that stalls before its handler can still run after a redelivery has failed or become dead, like any duplicate. On other paths, it has lost its lease.",
 		reason:  "The inbox cannot tell a stalled delivery from a producer's resend.",
 		changes: map[string]outcome{"B4 B14 late start after a takeover that was declined": once("a a")},
 	},
 	{
-		scope:   scope{paths: "broker"},
+		scope:   scope{paths: brokers},
 		rule:    "With `CountBeforeStart`, a failure after a crash counts no further attempt if it comes sooner than the schedule allows.",
 		reason:  "The inbox cannot tell a crash from a running duplicate, and duplicates must not use up the attempts.",
 		changes: map[string]outcome{"B6 B17 failure after a counted crash": {seen: "a retrying(1)"}},
@@ -141,12 +142,13 @@ type requirement struct {
 
 var (
 	anyHandler       = &requirement{scope{"intake", "shared, batch"}, "The router rejects a throttled handler in these modes."}
-	storedMessage    = &requirement{scope{paths: "broker"}, "The inbox has no row and no lease for a message that waits in its broker or in a middleware."}
+	storedMessage    = &requirement{scope{paths: brokers}, "The inbox has no row and no lease for a message that waits in its broker or in a middleware."}
 	contextValue     = &requirement{scope{paths: "paused"}, "The router holds such a message instead of storing it."}
 	binaryMetadata   = &requirement{scope{paths: "accepted"}, "Accept rejects the envelope."}
 	countBeforeStart = &requirement{scope{modes: "shared"}, "The router rejects CountBeforeStart with Batch."}
 	batchHandler     = &requirement{scope{modes: "transactional, shared, leased"}, "The handler gets a single message."}
 	transaction      = &requirement{scope{modes: "leased"}, "The handler has no transaction."}
+	intake           = &requirement{scope{paths: brokers + ", accepted, " + retryQueue}, "The message passes no intake."}
 	noTransaction    = &requirement{scope{modes: "transactional, shared, batch"}, "The transaction locks the message until the handler returns."}
 )
 

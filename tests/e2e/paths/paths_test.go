@@ -27,6 +27,12 @@ var paths = []path{
 		release: func(c *cell, messages ...*message.Message) { c.broker.publish(messages...) },
 	},
 	{
+		name:    "discarding",
+		given:   func(c *cell) { c.broker.discards = true },
+		enter:   func(c *cell, _ ...*message.Message) { c.start() },
+		release: func(c *cell, messages ...*message.Message) { c.broker.publish(messages...) },
+	},
+	{
 		name: "retried", waits: "retrying", state: inbox.StateWaiting, attempts: 1,
 		enter: func(c *cell, messages ...*message.Message) { c.start(); c.sendFailing(messages...) },
 		release: func(c *cell, messages ...*message.Message) {

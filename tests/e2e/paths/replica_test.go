@@ -3,6 +3,7 @@ package paths_test
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -29,11 +30,21 @@ type replica struct {
 // These stores skip the schema check at startup, which takes longer than a scenario.
 type (
 	uncheckedInbox  struct{ *inboxstore.Store }
-	uncheckedOutbox struct{ *outboxstore.Store }
+	uncheckedOutbox struct {
+		*outboxstore.Store
+		timesOut *atomic.Bool
+	}
 )
 
 func (uncheckedInbox) Check(context.Context) error  { return nil }
 func (uncheckedOutbox) Check(context.Context) error { return nil }
+
+func (o uncheckedOutbox) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
+	if o.timesOut.Swap(false) {
+		return context.DeadlineExceeded
+	}
+	return o.Store.Stage(ctx, topic, messages...)
+}
 
 // start starts a replica, which receives the broker's unacked messages and the story's further steps.
 func (c *cell) start() {
@@ -43,7 +54,7 @@ func (c *cell) start() {
 	}
 	work := uow.New(beginner, c.db.Dialect)
 	p.inbox, p.outbox = inboxstore.New(work), outboxstore.New(work)
-	c.config.Inbox, c.config.Outbox = uncheckedInbox{p.inbox}, uncheckedOutbox{p.outbox}
+	c.config.Inbox, c.config.Outbox = uncheckedInbox{p.inbox}, uncheckedOutbox{Store: p.outbox, timesOut: &c.outboxTimesOut}
 	r, err := router.New(c.config, c.log)
 	require.NoError(c.t, err)
 	c.addHandler(r, p).AddMiddleware(c.middleware(p))
@@ -66,10 +77,7 @@ func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
 	}
 	subscriber := router.Configure(c.broker, settings)
 	if c.path.throttled {
-		r.AddConsumerHandler("intake", topic, subscriber, throttle.Intake(p.inbox, consumer, func(e *outboxstore.Envelope) error {
-			e.OrderingKey = c.orderingKey(e.Message)
-			return nil
-		}))
+		r.AddConsumerHandler("intake", topic, subscriber, c.intake(p))
 		throttled, err := throttle.NewSubscriber(p.inbox, throttle.Config{Consumer: consumer, Total: throttle.Rule{Running: 4}})
 		require.NoError(c.t, err)
 		subscriber = router.Configure(throttled, c.mode.config)
@@ -78,6 +86,28 @@ func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
 		return r.AddBatchHandler(consumer, topic, subscriber, router.BatchConfig{MaxMessages: 2, Wait: c.slack() / 20, PublishTopic: returned}, c.handleBatch)
 	}
 	return r.AddHandler(consumer, topic, subscriber, returned, nil, c.handle)
+}
+
+// intake returns the handler that passes the broker's messages to the throttled consumer.
+func (c *cell) intake(p *replica) message.NoPublishHandlerFunc {
+	inUnitOfWork := func(ctx context.Context, fn func(context.Context) error) error {
+		if fn == nil {
+			return nil
+		}
+		return p.inbox.UnitOfWork().Do(ctx, fn)
+	}
+
+	intake := throttle.Intake(p.inbox, consumer, func(e *outboxstore.Envelope) error {
+		e.OrderingKey = c.orderingKey(e.Message)
+		return inUnitOfWork(e.Message.Context(), c.inIntake)
+	})
+
+	return func(msg *message.Message) error {
+		if err := intake(msg); err != nil {
+			return err
+		}
+		return inUnitOfWork(msg.Context(), c.afterIntake)
+	}
 }
 
 func (c *cell) stopAll() {
@@ -91,6 +121,8 @@ type link struct {
 	uow.Beginner
 	frozen sync.RWMutex // each transaction holds the read lock
 	breaks atomic.Pointer[breakage]
+
+	unreachable atomic.Bool // pings fail
 }
 
 // A breakage replaces the commit that follows a call of the handler.
@@ -107,6 +139,13 @@ func (l *link) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) 
 		return nil, err
 	}
 	return &linkConn{conn, l, visitIn(ctx), sync.OnceFunc(l.frozen.RUnlock)}, nil
+}
+
+func (l *link) Ping(ctx context.Context) error {
+	if l.unreachable.Load() {
+		return driver.ErrBadConn
+	}
+	return l.Beginner.Ping(ctx)
 }
 
 func (l *link) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {

@@ -30,7 +30,7 @@ var (
 	}}
 	seed = flag.Uint64("paths.seed", 1, "selects the cells that TestScenarios runs on PostgreSQL and MariaDB")
 
-	scenarios = slices.Concat(contentScenarios, duplicateScenarios, failureScenarios, interruptionScenarios, deadScenarios, operatorScenarios, orderScenarios)
+	scenarios = slices.Concat(contentScenarios, duplicateScenarios, failureScenarios, interruptionScenarios, runScenarios, deadScenarios, operatorScenarios, orderScenarios)
 )
 
 func TestMain(m *testing.M) {
