@@ -78,6 +78,7 @@ func (t *memoryRecords) retriesOf(consumer string) (queue []*memoryRetry) {
 func (t *memoryRecords) retryingOrDead(id identity) *record {
 	if retry := t.retrying[id]; retry != nil {
 		known := retry.record
+		known.dueAt = retry.due
 		if retry.receipt != "" {
 			known.state = recordLeased
 		}

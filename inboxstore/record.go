@@ -69,6 +69,8 @@ type record struct {
 	keepPayloads       bool         // see delivery.Details
 	movedFrom          string       // see delivery.Details
 	direct             bool         // the application has called the store, and cannot choose another ID
+	skipsStored        bool         // see delivery.Details
+	dueAt              time.Time    // set only for a row of the retry queue that a copy is compared with
 	attempts           int
 	lastError          sql.NullString
 	stored             string // the metadata column of a locked row
@@ -86,6 +88,7 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 	return &record{
 		queue: rowformat.RetryQueue(p.Key.Consumer), state: recordPending, key: p.Key,
 		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: opts.Origin, ids: opts.IDs, keepPayloads: opts.KeepPayloads, direct: opts.direct,
+		skipsStored: opts.SkipsStored,
 	}
 }
 
@@ -265,6 +268,12 @@ func (r *record) requireCountable(known *record) error {
 	if !r.isUnchanged(known) || known.state == recordDead {
 		return nil
 	}
+
+	waitsForDelivery := known.state != recordLeased && !known.dueAt.After(time.Now())
+	if r.skipsStored && waitsForDelivery {
+		return nil
+	}
+
 	return cmp.Or(r.requireKept(known), delivery.ErrAlreadyStored)
 }
 

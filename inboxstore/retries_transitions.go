@@ -364,12 +364,16 @@ func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state s
 			key      *string
 			payload  []byte
 			metadata string
-			x        any // both statements have the other columns in the same places
+			dueAt    *int64 // the time of occurrence in a dead row
+			x        any    // both statements have the other columns in the same places
 		)
-		err := scan(&row.seq, &x, &x, &x, &row.key.Tenant, &key, &x, &payload, &metadata, &x, &x, &x, &row.attempts, &x, &x)
+		err := scan(&row.seq, &x, &x, &x, &row.key.Tenant, &key, &x, &payload, &metadata, &x, &x, &dueAt, &row.attempts, &x, &x)
 		if err == nil && row.seq == seq {
 			known, row.key.IdempotencyKey = row, deref(key)
 			known.message, known.origin = rowformat.Parse(row.queue, r.key.MessageID, payload, metadata)
+			if state != recordDead && dueAt != nil {
+				known.dueAt = time.UnixMicro(*dueAt)
+			}
 		}
 		return err
 	})

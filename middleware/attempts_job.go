@@ -71,8 +71,8 @@ func (j *job) canStore() bool {
 	return j.retryQueue != nil && j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
 }
 
-// deliversStored reports whether the application has arranged for the consumer's stored messages to be delivered.
-// Otherwise a row in the retry queue, such as an operator's replay, does not stand in for a failed copy from the broker.
+// deliversStored reports whether the handler's settings make sure that the consumer's stored messages are delivered;
+// see [delivery.Details.SkipsStored].
 func (j *job) deliversStored() bool {
 	d := j.record.Delivery
 	if fromRouter := d.Subscription != nil; fromRouter {

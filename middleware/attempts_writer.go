@@ -135,8 +135,9 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 func (w writer) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
 	d, p := decide(w.policy, f), r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 	p.Error, p.Counted = f.cause.Error(), f.counted || d.count != countAttempt
-	if f.isExcusable() && w.deliversStored() {
+	if f.isExcusable() {
 		r.Details.Copy = &p
+		r.Details.SkipsStored = !w.deliversStored()
 	}
 	if f.counted {
 		r.Details.Number = f.number
@@ -345,9 +346,10 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 		return 0, false
 	}
 	r, details := &w.record, delivery.Details{Provisional: true}
-	if r.Delivery.Stored == nil && w.deliversStored() {
+	if r.Delivery.Stored == nil {
 		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 		details.Copy = &p
+		details.SkipsStored = !w.deliversStored()
 	}
 	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), failureOf(*r, errBegun, false))
 	if err != nil {

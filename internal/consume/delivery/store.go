@@ -48,6 +48,9 @@ type Details struct {
 	// Copy, if set, is the broker's message that Fail or Postpone counts. If the retry queue holds it unchanged,
 	// they leave its count and due time alone, and return [ErrAlreadyStored] or [ErrRowLeased].
 	Copy *inbox.Postponed
+	// SkipsStored is set if the caller does not deliver the retry queue. Copy then applies only to a row that is leased
+	// or not due yet, which is the work of another handler. A row that is due, such as a replay, may never be delivered.
+	SkipsStored bool
 	// Number, if set, is the count that the delivery got before its handler ran. It limits the result of Fail and
 	// Postpone, because a higher count includes copies that have arrived since.
 	Number int

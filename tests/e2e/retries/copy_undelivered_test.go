@@ -53,3 +53,19 @@ func TestB6_ResendRunsIfNothingDeliversItsReplay(t *testing.T) {
 		})
 	})
 }
+
+// One replica has scheduled the retry and will deliver it. Its copy reaches a replica with EnableAccepted off.
+func TestB6_CopyOfAScheduledRetryCountsNoAttemptInAnyReplica(t *testing.T) {
+	onAllStores(t, func(t *testing.T, a *app) {
+		a.sub.OrderingKey = nil
+		a.fail(a.start(), ordered("a"))
+
+		a.cfg.EnableAccepted = router.Off
+		a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 2}
+		a.fail(a.start(), ordered("a"))
+		require.Empty(t, a.dead())
+
+		a.retry()
+		require.Equal(t, []string{"a"}, a.finish())
+	})
+}
