@@ -190,7 +190,7 @@ type txRunner struct {
 	produced  []*message.Message
 
 	// These fields describe all calls of once.
-	reachedHandler bool          // a transaction has passed the deduplication, and has failed
+	reachedHandler bool          // a transaction has passed the deduplication; set when it fails
 	timeout        *timeoutWatch // nil until a transaction has begun, and without a time limit
 
 	lost   int                         // see lostConnections

@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"context"
 	"errors"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -38,7 +37,7 @@ func (r *txRunner) settleAbandoned(err error) error {
 	}
 
 	// A shutdown or an outage interrupts the attempt, as it does after any other failed run.
-	if (d.Interrupted() && !d.MissedAckDeadline()) || !r.responds(context.WithoutCancel(r.ctx)) {
+	if (d.Interrupted() && !d.MissedAckDeadline()) || !r.respondsPromptly(r.ctx) {
 		return err
 	}
 	return earlier

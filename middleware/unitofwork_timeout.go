@@ -81,20 +81,26 @@ func timedOut(ctx context.Context) bool {
 	return errors.Is(ctx.Err(), context.DeadlineExceeded) || d.ExceededHandleTimeout() || d.MissedAckDeadline()
 }
 
-// respondsPromptly reports whether the database answers a ping within [health.Timeout], even if the pool is full.
-// Concurrent calls share one ping, because an overloaded database makes many runs time out together.
+// respondsPromptly reports whether the database answers a ping within [health.Timeout]. Concurrent calls share
+// one ping, because an overloaded database makes many runs time out together.
 func (u *unitOfWork) respondsPromptly(ctx context.Context) bool {
-	ping := u.timeoutPing.Start(nil, func(ctx context.Context) error {
-		err := u.work.Ping(health.BypassPool(ctx))
-		if ctx.Err() != nil {
-			return ctx.Err() // a driver may ignore ctx, and report a success when the outage is over
-		}
-		return err
-	})
+	ping := u.timeoutPing.Start(nil, u.pingEitherWay)
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
 	defer cancel()
 
-	err := ping.Wait(ctx)
-	return err == nil || health.AtConnectionLimit(err)
+	return ping.Wait(ctx) == nil
+}
+
+// pingEitherWay pings over a new connection, because the pool may be full. A working database can reject that
+// connection, for example after a change of password, so it then pings through the pool.
+func (u *unitOfWork) pingEitherWay(ctx context.Context) error {
+	err := u.work.Ping(health.BypassPool(ctx))
+	if err != nil && !health.AtConnectionLimit(err) {
+		if err := u.work.Ping(ctx); err != nil {
+			return err
+		}
+	}
+
+	return ctx.Err() // a driver may ignore ctx, and report a success when the outage is over
 }

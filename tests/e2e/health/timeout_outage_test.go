@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"database/sql"
 	"sync"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	connhealth "github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
@@ -18,6 +20,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/proxy/proxytest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // The database freezes during the handler's statement, in the message's only attempt and only try.
@@ -64,5 +67,44 @@ func TestA19_TimeoutDuringAnOutageUsesNoAttempt(t *testing.T) {
 			fixture.AwaitEffects(t, db, "billing", 1)
 			fixture.RequireRows(t, db, "inbox_stored", 0)
 		})
+	}
+}
+
+// The pool keeps working after a change of password, although the server rejects new connections.
+func TestB6_TimeoutCountsWhileNewConnectionsAreRejected(t *testing.T) {
+	t.Parallel()
+
+	db, dsn := fixture.OpenPostgresDSN(t)
+	role, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
+	pool := open(t, "postgres", roleDSN)
+	keepOpen(t, pool, 6)
+	store := inboxstore.New(uow.New(uow.SQL(pool), dialect.Postgres))
+
+	r, err := router.New(router.Config{Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}, testlog.New())
+	require.NoError(t, err)
+	r.AddMiddleware(builtin.Timeout(time.Second))
+	r.AddConsumerHandler("billing", "payments", fake.NewPartition("a"), func(msg *message.Message) error {
+		_, err := db.Exec("ALTER ROLE " + role + " NOLOGIN")
+		assert.NoError(t, err)
+
+		<-msg.Context().Done()
+		return msg.Context().Err()
+	})
+	run(t, r)
+
+	require.Eventually(t, func() bool {
+		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
+		return err == nil && len(dead) == 1
+	}, wait, 50*time.Millisecond)
+}
+
+// keepOpen leaves n idle connections in the pool.
+func keepOpen(t *testing.T, pool *sql.DB, n int) {
+	pool.SetMaxIdleConns(n)
+
+	for range n {
+		conn, err := pool.Conn(t.Context())
+		require.NoError(t, err)
+		defer func() { require.NoError(t, conn.Close()) }()
 	}
 }
