@@ -3,6 +3,7 @@ package delivery
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -82,7 +83,10 @@ func onlySaysAborted(err error) bool {
 	return txmark.SaysAborted(fmt.Sprint(err))
 }
 
-// includesFailedStatement reports whether err, or an error that it wraps or joins, has a code of PostgreSQL or MySQL
+// statementErrorText matches a server's error from lib/pq, pgx, bun or MySQL's driver that has been wrapped without %w.
+var statementErrorText = regexp.MustCompile(`\bpq: |\bSQLSTATE[ =]\w{5}\b|\bError \d{4}\b`)
+
+// includesFailedStatement reports whether err, or an error that it wraps or joins, is an error of PostgreSQL or MySQL
 // other than "the transaction is aborted".
 func includesFailedStatement(err error) bool {
 	if introspect.IsNil(err) {
@@ -97,8 +101,12 @@ func includesFailedStatement(err error) bool {
 	wrapped := unwrapAll(err)
 	if len(wrapped) == 0 {
 		code := introspect.CodeOf(err)
-		hasCode := code.SQLState != "" || code.MySQL != 0
-		return hasCode && !dialect.Aborted(err)
+		if code.SQLState != "" || code.MySQL != 0 {
+			return !dialect.Aborted(err)
+		}
+
+		text := fmt.Sprint(err)
+		return statementErrorText.MatchString(text) && !txmark.SaysAborted(text)
 	}
 
 	// Package mysqluow adds the error that caused the server's rollback to the error of every later statement.

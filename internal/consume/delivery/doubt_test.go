@@ -42,6 +42,7 @@ func TestB14_OnlyAnIgnoredStatementIsADoubt(t *testing.T) {
 		"own error, then aborted without a code": {err: errors.Join(violation, abortedText)},
 		"wrapped own error and aborted":          {err: fmt.Errorf("%w (cleanup: %w)", aborted, fmt.Errorf("insert: %w", violation))},
 		"MySQL: own error, then rolled back":     {err: errors.Join(deadlock, rolledBack)},
+		"own error without a code, then aborted": {err: errors.Join(errors.New("insert: pq: duplicate key"), aborted)},
 		"timeout":                                {err: context.DeadlineExceeded},
 
 		"aborted":                        {err: aborted, want: DoubtUncommitted},
