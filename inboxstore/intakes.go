@@ -12,7 +12,7 @@ import (
 
 // sqlIntakes keeps the two inbox rows of a message from throttle.Intake in step. The intake's row and the target's
 // row are inserted together, deleted together when the message becomes dead, and inserted again by a replay.
-// The intake's row is never deleted if its handler has had other effects; see [rowformat.Intake.Retained].
+// A death leaves the intake's row in place if its handler has had other effects; see [rowformat.Intake.Retained].
 //
 // [Memory] has no such component, because it cannot serve a throttled consumer.
 type sqlIntakes struct {

@@ -176,9 +176,9 @@ type earlyError struct{ error }
 func (e earlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
 
 func (t *transfer) accept(ctx context.Context) error {
-	t.retainRowAfterEffects()
-
 	e, in := t.envelope, &t.opts.Intake
+	in.Retained = in.HasRow() && t.effects.Found()
+
 	if in.IdempotencyKey == "" || e.IdempotencyKey != in.IdempotencyKey || e.Tenant == in.Tenant {
 		return t.insert(ctx, e)
 	}
@@ -218,7 +218,8 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	case r.Conflict, r.Seq == 0:
 		logSkippedUnverified.Log(t.logger, t.fields().Add(watermill.LogFields{"first_message_uuid": r.Envelope.Message.UUID}))
 	}
-	return nil
+
+	return t.retainRowAfterEffects(ctx, e.Message.UUID, results[0].Outcome)
 }
 
 // isDuplicate reports whether the key's consumer has processed or accepted the message. It returns

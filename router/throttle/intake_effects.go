@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/storeapi"
@@ -59,25 +60,30 @@ func (t *transfer) watchWrites(ctx context.Context, describe func() error) error
 }
 
 // retainRowAfterEffects makes sure that the intake's inbox row outlasts the message's death if the handler has effects.
-// It is called before the message is stored.
-func (t *transfer) retainRowAfterEffects() {
-	in := &t.opts.Intake
+// It is called after the target has stored or skipped the message with the given ID.
+func (t *transfer) retainRowAfterEffects(ctx context.Context, id string, outcome inboxstore.Outcome) error {
+	in := t.opts.Intake
 	intakes := storeapi.InboxOf(t.store).Intakes
 	if intakes == nil || !in.HasRow() {
-		return
+		return nil
 	}
 
-	if t.effects.Found() {
-		in.Retained = true
-		return
+	if in.Retained && outcome == inboxstore.Accepted {
+		return nil // the new row says so already
+	}
+
+	// The target's row is from an earlier run, which may have had no effects.
+	if in.Retained && optional.InTransaction(ctx, t.store.UnitOfWork()) {
+		return intakes.Retain(ctx, t.opts.Target, id, in)
 	}
 
 	// The handler can still write or return messages after the intake has returned.
 	t.effects.IfFound(func(ctx context.Context) error {
-		err := intakes.Retain(ctx, t.opts.Target, t.envelope.Message.UUID, *in)
+		err := intakes.Retain(ctx, t.opts.Target, id, in)
 		if pipeline.MayCommitDespite(err) {
 			return nil
 		}
 		return classify(err)
 	})
+	return nil
 }

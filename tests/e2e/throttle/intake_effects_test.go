@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -256,5 +257,30 @@ func TestB18_WritesBesideAnIntakeCommitOnceAcrossAReplayAndAGiveUp(t *testing.T)
 
 		require.Equal(t, []string{"1", "2"}, s.started())
 		require.Equal(t, 2, s.count("debits"))
+	})
+}
+
+// The first run has no effects, and stores a fee that is still waiting during the second run.
+func TestB18_DeathOfAnEarlierRunsMessageDoesNotRepeatALaterWrite(t *testing.T) {
+	inEachMode(t, func(t *testing.T, s *site, cfg router.SubscriberConfig) {
+		w := newWallet(s)
+		fee := throttle.Intake(w.inbox, consumer, func(e *outboxstore.Envelope) error {
+			e.Message.UUID += "/fee"
+			e.DueAt = time.Now().Add(time.Hour)
+			return nil
+		})
+		w.add("payouts", cfg, func(msg *message.Message) ([]*message.Message, error) {
+			var debitErr error
+			if w.runs[msg.UUID] > 1 {
+				debitErr = w.run(msg.Context(), debit)
+			}
+			return nil, errors.Join(debitErr, w.intake(msg), fee(msg))
+		})
+
+		require.Equal(t, 2, w.runsAcrossADeath(t, "payouts"))
+		require.ErrorIs(t, w.Advance(2*time.Hour), errDeclined)
+		require.NoError(t, w.Deliver("payouts", message.NewMessage("payouts", nil)))
+
+		require.Equal(t, 1, w.count("debits"))
 	})
 }
