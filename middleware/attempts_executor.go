@@ -67,7 +67,7 @@ func executorOf(msg *message.Message) *executor {
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
 func (e *executor) run() (_ []*message.Message, err error) {
-	err = errGoexit // every return replaces it
+	err = errUnwound // every return replaces it
 	defer func() { err = e.finish(err) }()
 
 	if e.deadline.applies() {
@@ -116,8 +116,9 @@ var (
 	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
 	errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
 
-	// errGoexit is the result of a delivery whose goroutine has called runtime.Goexit.
-	errGoexit = fmt.Errorf("%w: the handler called runtime.Goexit", inbox.ErrInterrupted)
+	// errUnwound is the result of a delivery that does not return, as after runtime.Goexit. The outer stages cannot hold
+	// such a message, so it is stored if their nack would discard it.
+	errUnwound = fmt.Errorf("%w: the delivery's goroutine has exited", inbox.ErrInterrupted)
 
 	errBegun     = errors.New("the delivery started but did not finish; the process may have crashed")
 	errSwallowed = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
@@ -473,7 +474,7 @@ func (e *executor) finish(err error) error {
 		e.lostLeases.forget(e.record.Key)
 	}
 	if err != nil && e.storeBeforeNack(err) {
-		if errors.Is(err, errGoexit) { // no caller is left to ack, and the outer stages nack as they unwind
+		if errors.Is(err, errUnwound) { // no caller is left to ack, and the outer stages nack as they unwind
 			d.Message.Ack()
 		}
 		err = nil
@@ -496,7 +497,7 @@ func (e *executor) storeBeforeNack(cause error) bool {
 	case <-e.policy.Ending:
 	case <-e.ctx.Done():
 	default:
-		if !errors.Is(cause, errGoexit) {
+		if !errors.Is(cause, errUnwound) {
 			return false // the pipeline holds the message
 		}
 	}
