@@ -70,8 +70,9 @@ type intakeModel struct {
 	prefixed    bool             // describe prefixes the IDs and keys of payout
 	stored      []*storedCommand // in the order of their rows
 	compensated []commandName
+	retained    []commandName // the IDs and keys for which an intake's handler has committed a write
 
-	runs, effects, hooks []string
+	runs, effects, hooks, debits []string
 }
 
 func (m *intakeModel) where(match func(*storedCommand) bool) []*storedCommand {
@@ -101,9 +102,19 @@ func (m *intakeModel) holder(names []commandName) *storedCommand {
 	return m.first(func(r *storedCommand) bool { return (r.pending() || r.finished()) && shareName(r.names, names) })
 }
 
+// isRetained reports whether an intake skips r, because its handler has already written for that ID or key.
+// No operation ends that, because no sequence outlasts the retention. The throttled consumer is not affected.
+func (m *intakeModel) isRetained(r *storedCommand) bool {
+	return !r.throttled() && shareName(r.sourceNames(), m.retained)
+}
+
+func (m *intakeModel) isDuplicate(r *storedCommand) bool {
+	return m.holder(r.names) != nil || m.isRetained(r)
+}
+
 // retrying reports whether r is unfinished and has failed, possibly before a replay. A duplicate is never retried.
 func (m *intakeModel) retrying(r *storedCommand) bool {
-	return r.state == inbox.StateAccepted && (r.attempts+r.crashes > 0 || r.replayed) && (r.throttled() || m.holder(r.names) == nil)
+	return r.state == inbox.StateAccepted && (r.attempts+r.crashes > 0 || r.replayed) && (r.throttled() || !m.isDuplicate(r))
 }
 
 // described returns c as a message of the throttled consumer.
@@ -143,6 +154,8 @@ func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
 	switch original := m.holder(r.names); {
 	case original != nil:
 		m.counts["duplicate of "+string(original.state)]++
+	case m.isRetained(r):
+		m.counts["duplicate of a retained message"]++
 	case describe != runSucceeds:
 		m.counts["describe "+string(describe)]++
 		m.fail(r, describe == runPermanent)
@@ -156,18 +169,31 @@ func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
 			return old.throttled() && old.dead() && old.source == r.source && old.id == r.id
 		}))
 		m.store(next)
+		m.commitDebit(r.command)
 	case rival.differsFrom(r.command):
 		m.counts["collision"]++
 		r.state = inbox.StateDead
 		return
 	default:
 		m.counts["identical content"]++
+		m.commitDebit(r.command) // only the target skips the message, so the intake's handler succeeds
+
 		// The duplicate of a finished message is finished too, unless it would reserve a free key.
 		if rival.finished() && (r.key == "" || shareName(rival.names, []commandName{{consumer: throttledConsumer, key: next.names[len(next.names)-1].key}})) {
 			m.stored = append(m.stored, &storedCommand{command: r.command, names: r.names, state: inbox.StateHandled})
 		}
 	}
 	m.remove(r)
+}
+
+// commitDebit records the write, if any, of an intake's handler that has succeeded for c.
+func (m *intakeModel) commitDebit(c command) {
+	if !m.cfg.Access.writes() {
+		return
+	}
+
+	m.debits = append(m.debits, formatDebit(c.source, c.id, c.key))
+	m.retained = append(m.retained, c.sourceNames()...)
 }
 
 // replaceableBy reports whether other, with the ID of the dead message c, is its redelivery. Only a different
@@ -222,7 +248,7 @@ func (m *intakeModel) fail(r *storedCommand, final bool) {
 
 // replay reports whether the dead message r becomes pending.
 func (m *intakeModel) replay(r *storedCommand) bool {
-	if m.holder(r.names) != nil {
+	if m.isDuplicate(r) {
 		m.counts["replay of a duplicate"]++
 		return false
 	}

@@ -20,6 +20,7 @@ type intakeConfig struct {
 	Mode            router.Mode // of the throttled handler
 	SetsTenant      bool        // describe takes the tenant from the metadata
 	DeadLetterTopic bool        // for the throttled handler
+	Access          intakeAccess
 }
 
 // The default run has one sequence per engine. Its seeds cover all intake modes.
@@ -32,6 +33,10 @@ func TestThrottleIntakeMatchesModel(t *testing.T) {
 			db, ctx, counts := newDatabase(newThrottleDatabase(t, engine)), t.Context(), coverage{}
 			check := func(t require.TestingT, mode string, cfg intakeConfig, steps []intakeStep) {
 				cfg.Intake = mode
+				if mode == "leased" { // the handler has no transaction
+					cfg.Access = noAccess
+				}
+
 				require.NoError(t, runIntakes(ctx, db, cfg, counts, steps...))
 			}
 			if !defaultRun {
@@ -45,7 +50,12 @@ func TestThrottleIntakeMatchesModel(t *testing.T) {
 }
 
 func drawIntakeConfig(t *rapid.T) intakeConfig {
-	return intakeConfig{Mode: pick(t, router.Transactional, router.Leased), SetsTenant: oneIn(t, 2), DeadLetterTopic: oneIn(t, 4)}
+	return intakeConfig{
+		Mode:            pick(t, router.Transactional, router.Leased),
+		SetsTenant:      oneIn(t, 2),
+		DeadLetterTopic: oneIn(t, 4),
+		Access:          pick(t, noAccess, readsInDescribe, writesBefore, writesAfter, writesInDescribe),
+	}
 }
 
 func drawIntakeSteps(t *rapid.T) (steps []intakeStep) {

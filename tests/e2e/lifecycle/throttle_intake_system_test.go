@@ -86,7 +86,7 @@ func (s *intakeSystem) launchIntakes() error {
 	}
 	for _, name := range []string{capture, payout} {
 		s.brokers[name] = newBroker()
-		r.AddConsumerHandler(name, name, configureIntake(s.brokers[name], s.cfg.Intake), throttle.Intake(s.db.inbox, throttledConsumer, s.describe))
+		r.AddConsumerHandler(name, name, configureIntake(s.brokers[name], s.cfg.Intake), s.intakeHandler())
 	}
 	return s.intakes.launch(r.Run, r.Running())
 }
@@ -141,6 +141,10 @@ func (r runResult) err() error {
 }
 
 func (s *intakeSystem) describe(e *outboxstore.Envelope) error {
+	if err := s.accessInDescribe(e.Message); err != nil {
+		return err
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cfg.SetsTenant {
@@ -215,7 +219,7 @@ func (s *intakeSystem) compare() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	got, want := map[string][]string{"run": s.calls}, map[string][]string{"run": s.runs, "hook": s.hooks}
+	got, want := map[string][]string{"run": s.calls}, map[string][]string{"run": s.runs, "hook": s.hooks, "debit": s.debits}
 	if s.cfg.Mode != router.Leased {
 		want["effect"] = s.effects
 	}
@@ -229,8 +233,8 @@ func (s *intakeSystem) compare() error {
 	for _, r := range s.stored {
 		want[string(r.state)] = append(want[string(r.state)], r.String())
 	}
-	var err error
-	for _, kind := range []string{"run", "effect", "hook", "accepted", "dead"} {
+	err := checkDebitsCommitOnce(got["debit"])
+	for _, kind := range []string{"run", "effect", "hook", "debit", "accepted", "dead"} {
 		if got, want := slices.Sorted(slices.Values(got[kind])), slices.Sorted(slices.Values(want[kind])); !slices.Equal(got, want) {
 			err = errors.Join(err, fmt.Errorf("%s: got %v, want %v", kind, got, want))
 		}
