@@ -68,7 +68,14 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			msg.SetContext(ctx) // the previous try may have left a canceled context
 			original.Restore(msg)
 			d.Report(delivery.Unknown, nil)
+			abandoned := d.Result().AbandonedBy
 			produced, err := next(msg)
+
+			// A try that has only waited for the locks of the previous try is repeated, because the handler has not run.
+			if abandoned != nil && errors.Is(err, abandoned) {
+				try--
+			}
+
 			if err == nil { // a middleware can nack the message and drop the error
 				err = unlessNacked(msg, nil)
 			}

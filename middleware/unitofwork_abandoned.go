@@ -26,7 +26,7 @@ func (r *txRunner) settleAbandoned(err error) error {
 	if r.reachedHandler {
 		d.SetAbandonedBy(nil)
 		if r.abandonedStatement(err) {
-			d.SetAbandonedBy(err)
+			d.SetAbandonedBy(&delivery.AbandonedError{Err: err})
 		}
 		return err
 	}

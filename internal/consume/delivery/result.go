@@ -46,10 +46,17 @@ type Result struct {
 	PassedOn bool
 	// AbandonedBy is the error of the attempt's latest run of the handler, if that run has left a canceled statement
 	// running on MySQL or MariaDB. The statement may still lock the message.
-	AbandonedBy error
+	AbandonedBy *AbandonedError
 	// Runs is reset each time the message enters the application's middlewares.
 	Runs Runs
 }
+
+// An AbandonedError wraps the error of a run that has left a canceled statement running; see [Result.AbandonedBy].
+// A later run that only waits for that statement's locks returns it.
+type AbandonedError struct{ Err error }
+
+func (e *AbandonedError) Error() string { return e.Err.Error() }
+func (e *AbandonedError) Unwrap() error { return e.Err }
 
 // Runs describes the calls that the application's middlewares have made to the next stage.
 type Runs struct {
@@ -112,7 +119,9 @@ func (d *Delivery) Leave(err error) {
 func (d *Delivery) MarkPassedOn() { d.withResult(func(r *Result) { r.PassedOn = true }) }
 
 // SetAbandonedBy sets [Result.AbandonedBy]. d may be nil.
-func (d *Delivery) SetAbandonedBy(err error) { d.withResult(func(r *Result) { r.AbandonedBy = err }) }
+func (d *Delivery) SetAbandonedBy(err *AbandonedError) {
+	d.withResult(func(r *Result) { r.AbandonedBy = err })
+}
 
 // ForgetRuns is called before the application's middlewares run.
 func (d *Delivery) ForgetRuns() { d.withResult(func(r *Result) { r.Runs = Runs{} }) }

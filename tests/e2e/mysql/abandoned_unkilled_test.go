@@ -12,6 +12,7 @@ import (
 	builtin "github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
@@ -24,8 +25,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// sixSecondQuery outlasts all immediate retries of the test below, and several lock waits.
-const sixSecondQuery = `WITH RECURSIVE steps (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM steps WHERE n < 60)
+// slowQuery takes 3 s, which outlasts the timeouts and the lock waits of the test below.
+const slowQuery = `WITH RECURSIVE steps (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM steps WHERE n < 30)
 	SELECT SUM(SLEEP(0.1)) FROM steps`
 
 // proxiedSocket hides its address, so mysqluow cannot prove that a session is its own, as behind a proxy.
@@ -42,11 +43,13 @@ func TestB6_SlowStatementCountsIfItsSessionCannotBeKilled(t *testing.T) {
 		middlewares []message.HandlerMiddleware
 		ownTimeout  bool // the handler limits the statement itself
 		accepted    bool
+		slowOnce    bool // the second run succeeds
 	}{
 		"default tries":    {middlewares: []message.HandlerMiddleware{timeout}},
 		"behind Retry":     {tries: 1, middlewares: []message.HandlerMiddleware{retry.Middleware, timeout}},
 		"one try":          {tries: 1, middlewares: []message.HandlerMiddleware{timeout}},
 		"own timeout":      {ownTimeout: true},
+		"slow only once": {slowOnce: true, middlewares: []message.HandlerMiddleware{timeout}},
 		"accepted message": {accepted: true, middlewares: []message.HandlerMiddleware{timeout}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,7 +75,9 @@ func TestB6_SlowStatementCountsIfItsSessionCannotBeKilled(t *testing.T) {
 
 			var runs atomic.Int32
 			r.AddConsumerHandler("billing", "payments", partition, func(msg *message.Message) error {
-				runs.Add(1)
+				if runs.Add(1) > 1 && test.slowOnce {
+					return nil
+				}
 
 				ctx := msg.Context()
 				if test.ownTimeout {
@@ -85,7 +90,7 @@ func TestB6_SlowStatementCountsIfItsSessionCannotBeKilled(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				_, err = tx.ExecContext(ctx, sixSecondQuery)
+				_, err = tx.ExecContext(ctx, slowQuery)
 				return err
 			})
 
@@ -96,6 +101,14 @@ func TestB6_SlowStatementCountsIfItsSessionCannotBeKilled(t *testing.T) {
 				require.NoError(t, r.Close())
 				require.NoError(t, <-ended)
 			}()
+
+			if test.slowOnce {
+				require.Eventually(t, func() bool {
+					processed, err := store.Seen(t.Context(), inbox.Key{Consumer: "billing", MessageID: "slow"})
+					return err == nil && processed
+				}, time.Minute, 50*time.Millisecond)
+				return
+			}
 
 			require.Eventually(t, func() bool {
 				dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
