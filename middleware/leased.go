@@ -217,7 +217,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	}
 	if err != nil {
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
-		return nil, timeout.excuse(err)
+		return nil, h.excuseTimeout(ctx, timeout, err)
 	}
 	if h.cfg.Outbox != nil && slices.Contains(produced, msg) { // msg is about to lose the context with its delay
 		_ = output.SetDelay(delay.PublisherConfig{}, topic, msg) // fails only in a generator

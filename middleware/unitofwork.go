@@ -306,7 +306,7 @@ func (r *txRunner) awaitRetry(err error) error {
 	}
 	r.asDelivered.Restore(msg)
 	if !r.wait(ctx, msg, r.delays.NextBackOff(), err) {
-		return fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
+		return interruptedByOutage(err)
 	}
 	return nil
 }
@@ -342,6 +342,12 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 	if storeFailed(err) || failed && op.Op == "begin" {
 		return true, false // the handler has not run
 	}
+
+	// The handler's own timeout has closed the connection. The ping below would mistake a frozen database for a busy pool.
+	if failed && wasCanceled(err) && !u.respondsPromptly(ctx) {
+		return true, false
+	}
+
 	if failed && op.Op == "rollback" && (wasCanceled(err) || dialect.Aborted(err)) && !wasCanceled(op.Err) && u.responds(ctx) {
 		return false, true // drivers close the connection of a canceled statement, and bun's also that of an aborted transaction
 	}

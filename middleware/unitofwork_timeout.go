@@ -58,6 +58,23 @@ func (w *timeoutWatch) excuse(err error) error {
 	if !w.expiredDuringOutage() {
 		return err
 	}
+	return interruptedByOutage(err)
+}
+
+// excuseTimeout is like [timeoutWatch.excuse] for a leased handler, but also covers a timeout that the handler has set
+// itself. The handler has no transaction whose failure would reveal an outage.
+func (u *unitOfWork) excuseTimeout(ctx context.Context, watch *timeoutWatch, err error) error {
+	if ctx.Err() != nil {
+		return watch.excuse(err)
+	}
+
+	if wasCanceled(err) && !inbox.Transient(err) && !u.respondsPromptly(ctx) {
+		return interruptedByOutage(err)
+	}
+	return err
+}
+
+func interruptedByOutage(err error) error {
 	return fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
 }
 

@@ -45,6 +45,14 @@ var runScenarios = []scenario{
 		want:  once(""),
 	},
 	{
+		name: "A19 own timeout during an outage", needs: noTransaction, given: all(unreliable, dieAfterATimeout),
+		handler: []action{func(c *call) error {
+			c.link.unreachable.Store(true)
+			return context.DeadlineExceeded
+		}},
+		want: once("a a"),
+	},
+	{
 		name: "B6 slow statement in each immediate retry", needs: transaction, given: slowStatements,
 		want: outcome{states: "a retrying(1)"},
 	},
