@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -83,9 +85,6 @@ func onlySaysAborted(err error) bool {
 	return txmark.SaysAborted(fmt.Sprint(err))
 }
 
-// statementErrorText matches a server's error from lib/pq, pgx, bun or MySQL's driver that has been wrapped without %w.
-var statementErrorText = regexp.MustCompile(`\bpq: |\bSQLSTATE[ =]\w{5}\b|\bError \d{4}\b`)
-
 // includesFailedStatement reports whether err, or an error that it wraps or joins, is an error of PostgreSQL or MySQL
 // other than "the transaction is aborted".
 func includesFailedStatement(err error) bool {
@@ -105,8 +104,7 @@ func includesFailedStatement(err error) bool {
 			return !dialect.Aborted(err)
 		}
 
-		text := fmt.Sprint(err)
-		return statementErrorText.MatchString(text) && !txmark.SaysAborted(text)
+		return quotesFailedStatement(fmt.Sprint(err))
 	}
 
 	// Package mysqluow adds the error that caused the server's rollback to the error of every later statement.
@@ -116,6 +114,23 @@ func includesFailedStatement(err error) bool {
 	}
 
 	return slices.ContainsFunc(wrapped, includesFailedStatement)
+}
+
+var (
+	// serverErrorText matches a server's error as lib/pq, pgx, bun or MySQL's driver prints it.
+	serverErrorText = regexp.MustCompile(`\bpq: |\bSQLSTATE[ =]\w{5}\b|\bError \d{4}\b`)
+	// abortedText matches the same parts of "the transaction is aborted".
+	abortedText = regexp.MustCompile(`(?i)pq: (current transaction is aborted|could not complete operation in a failed)|SQLSTATE[ =]25P02`)
+)
+
+// quotesFailedStatement is like includesFailedStatement, for the text of an error that was wrapped without %w.
+func quotesFailedStatement(text string) bool {
+	// An ambient database adds the ignored statement's error to a later "aborted", as an explanation.
+	if strings.Contains(text, ambient.ToleratedRemedy) {
+		return false
+	}
+
+	return serverErrorText.MatchString(abortedText.ReplaceAllString(text, ""))
 }
 
 // isRollbackMarker reports whether err is mysqluow.ErrRolledBack itself.

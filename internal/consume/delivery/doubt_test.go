@@ -43,10 +43,13 @@ func TestB14_OnlyAnIgnoredStatementIsADoubt(t *testing.T) {
 		"wrapped own error and aborted":          {err: fmt.Errorf("%w (cleanup: %w)", aborted, fmt.Errorf("insert: %w", violation))},
 		"MySQL: own error, then rolled back":     {err: errors.Join(deadlock, rolledBack)},
 		"own error without a code, then aborted": {err: errors.Join(errors.New("insert: pq: duplicate key"), aborted)},
+		"both as one text":                       {err: errors.New("pq: duplicate key; audit: pq: current transaction is aborted")},
 		"timeout":                                {err: context.DeadlineExceeded},
 
 		"aborted":                        {err: aborted, want: DoubtUncommitted},
 		"aborted without a code":         {err: abortedText, want: DoubtUncommitted},
+		"aborted as a text of lib/pq":    {err: errors.New("audit: pq: current transaction is aborted (25P02)"), want: DoubtUncommitted},
+		"aborted as a text of pgx":       {err: errors.New("ERROR: current transaction is aborted (SQLSTATE 25P02)"), want: DoubtUncommitted},
 		"aborted with a sentinel":        {err: fmt.Errorf("%w: %w", errors.New("repository"), aborted), want: DoubtUncommitted},
 		"aborted, and a failed rollback": {err: errors.Join(aborted, rollback), want: DoubtUncommitted},
 		"MySQL: rolled back":             {err: fmt.Errorf("audit: %w", rolledBack), want: DoubtUncommitted},
