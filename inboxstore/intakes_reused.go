@@ -49,7 +49,7 @@ func (q intakeQueue) reportReuse(msg *message.Message, known *record) error {
 	if q.opts.Reuse == nil || !q.supersedes(msg, known) {
 		return nil
 	}
-	return q.opts.Reuse.ReportReusedID()
+	return q.opts.Reuse.ReportReusedID(q.opts.Intake.Key())
 }
 
 // supersedes reports whether msg is a different message with the ID of known, a dead message from the same intake.

@@ -40,7 +40,9 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	j.ctx = &j.number
 	msg.SetContext(j.ctx)
 	j.policy = j.newPolicy()
-	j.record.Delivery.Reuse = j
+	if d := j.record.Delivery; d.Reuse == nil {
+		d.Reuse = a
+	}
 	details := &j.record.Details
 	details.KeepPayloads = a.keeper != nil && j.record.Delivery.Stored == nil
 	if details.OrderingKey = j.policy.OrderingKey; details.OrderingKey != "" {

@@ -28,16 +28,19 @@ func warnIfReused(j *job, s identity.Sighting, err error) {
 	}
 }
 
-func warnOfReuse(j *job) {
-	if key := j.record.Delivery.Entry().Key; j.isFirst(logIDReused.Event, key.Consumer) {
-		logIDReused.Log(j.cfg.Logger, fields(key))
+func warnOfReuse(j *job) { j.logReusedID(j.record.Delivery.Entry().Key) }
+
+// logReusedID logs the warning once per consumer.
+func (a *attemptsStage) logReusedID(key inbox.Key) {
+	if a.isFirst(logIDReused.Event, key.Consumer) {
+		logIDReused.Log(a.cfg.Logger, fields(key))
 	}
 }
 
 // ReportReusedID implements [delivery.ReuseReporter].
-func (j *job) ReportReusedID() error {
-	warnOfReuse(j)
-	return logIDReused.Err(j.cfg.Logger, fields(j.record.Delivery.Entry().Key))
+func (a *attemptsStage) ReportReusedID(key inbox.Key) error {
+	a.logReusedID(key)
+	return logIDReused.Err(a.cfg.Logger, fields(key))
 }
 
 func deadReusedLine() logline.Error {

@@ -38,7 +38,7 @@ type Delivery struct {
 	FailureLogged atomic.Bool
 	// HoldUntil passes the hold limit from one run of middleware.Attempts to the next.
 	HoldUntil time.Time
-	// Reuse is set while middleware.Attempts runs the delivery.
+	// Reuse is set once the delivery has reached middleware.Attempts.
 	Reuse ReuseReporter
 	// BeforeCommit, if set, runs in the transaction that records a key as processed, after the handler has succeeded.
 	BeforeCommit atomic.Pointer[func(context.Context, inbox.Key) error]

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
@@ -30,7 +31,7 @@ type IntakeOptions struct {
 type ReuseReporter interface {
 	// ReportReusedID logs message_id_reused. With Strict, it returns the error with which the superseded payload
 	// must be stored as a dead letter. Otherwise it returns nil.
-	ReportReusedID() error
+	ReportReusedID(inbox.Key) error
 }
 
 // IntakeStore has the operations of the inbox store that only throttle.Intake calls. They use the transaction of ctx.
