@@ -119,7 +119,8 @@ type unitOfWork struct {
 	// runsHandler is false for the short transactions of leased mode, which need no slot.
 	runsHandler bool
 	deadlines   deadlines
-	timeoutPing health.Probe // see respondsPromptly
+
+	pooledPing, directPing health.Probe // see respondsPromptly
 
 	isolationChecked atomic.Bool // see checkJoinedIsolation
 }
@@ -344,7 +345,7 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 	}
 
 	// The handler's own timeout has closed the connection. The ping below would mistake a frozen database for a busy pool.
-	if failed && wasCanceled(err) && !u.respondsPromptly(ctx) {
+	if failed && wasCanceled(err) && !u.respondsPromptly() {
 		return true, false
 	}
 

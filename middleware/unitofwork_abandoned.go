@@ -37,10 +37,20 @@ func (r *txRunner) settleAbandoned(err error) error {
 	}
 
 	// A shutdown or an outage interrupts the attempt, as it does after any other failed run.
-	if (d.Interrupted() && !d.MissedAckDeadline()) || !r.respondsPromptly(r.ctx) {
+	interrupted := r.isClosing() || (d.Interrupted() && !d.MissedAckDeadline())
+	if interrupted || !r.respondsPromptly() {
 		return err
 	}
 	return earlier
+}
+
+func (r *txRunner) isClosing() bool {
+	select {
+	case <-r.cfg.Closing:
+		return true
+	default:
+		return false
+	}
 }
 
 // abandonedStatement reports whether err is a failure of the handler in which a timeout has closed the

@@ -52,7 +52,7 @@ func (w *timeoutWatch) stop() {
 // excuse returns err, the error of the run. It marks err as an interruption if the run has timed out while the
 // database was unreachable. w may be nil.
 func (w *timeoutWatch) excuse(err error) error {
-	if w == nil || err == nil || inbox.Transient(err) {
+	if w == nil || !mayBeOutage(err) {
 		return err
 	}
 	if !w.expiredDuringOutage() {
@@ -68,10 +68,16 @@ func (u *unitOfWork) excuseTimeout(ctx context.Context, watch *timeoutWatch, err
 		return watch.excuse(err)
 	}
 
-	if wasCanceled(err) && !inbox.Transient(err) && !u.respondsPromptly(ctx) {
+	if wasCanceled(err) && mayBeOutage(err) && !u.respondsPromptly() {
 		return interruptedByOutage(err)
 	}
 	return err
+}
+
+// mayBeOutage reports whether an outage can excuse err. A handler that has asked for no retry or for a delayed retry
+// gets it, because an interruption would repeat its remote call immediately.
+func mayBeOutage(err error) bool {
+	return err != nil && !inbox.Transient(err) && !IsPermanent(err) && RetryAfter(err) <= 0
 }
 
 func interruptedByOutage(err error) error {
@@ -84,7 +90,7 @@ func (w *timeoutWatch) expiredDuringOutage() bool {
 		return false
 	}
 
-	w.pinged.Do(func() { w.reachable = w.unitOfWork.respondsPromptly(w.ctx) })
+	w.pinged.Do(func() { w.reachable = w.unitOfWork.respondsPromptly() })
 	return !w.reachable
 }
 
@@ -98,25 +104,33 @@ func timedOut(ctx context.Context) bool {
 	return errors.Is(ctx.Err(), context.DeadlineExceeded) || d.ExceededHandleTimeout() || d.MissedAckDeadline()
 }
 
-// respondsPromptly reports whether the database answers a ping within [health.Timeout]. Concurrent calls share
-// one ping, because an overloaded database makes many runs time out together.
-func (u *unitOfWork) respondsPromptly(ctx context.Context) bool {
-	ping := u.timeoutPing.Start(nil, u.pingEitherWay)
+// respondsPromptly reports whether the database answers a ping within [health.Timeout].
+//
+// It pings both through the pool and over a new connection, because either can fail while the database works: the pool
+// may be full, and a new connection may be slow or rejected. Concurrent calls share their pings, because an overloaded
+// database makes many runs time out together.
+func (u *unitOfWork) respondsPromptly() bool {
+	pooled := u.pooledPing.Start(nil, u.ping)
+	direct := u.directPing.Start(nil, func(ctx context.Context) error { return u.ping(health.BypassPool(ctx)) })
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), health.Timeout)
 	defer cancel()
 
-	return ping.Wait(ctx) == nil
+	select {
+	case <-pooled.Done():
+		return pooled.Wait(ctx) == nil || direct.Wait(ctx) == nil
+	case <-direct.Done():
+		return direct.Wait(ctx) == nil || pooled.Wait(ctx) == nil
+	case <-ctx.Done():
+		return false
+	}
 }
 
-// pingEitherWay pings over a new connection, because the pool may be full. A working database can reject that
-// connection, for example after a change of password, so it then pings through the pool.
-func (u *unitOfWork) pingEitherWay(ctx context.Context) error {
-	err := u.work.Ping(health.BypassPool(ctx))
+// ping returns nil if the database has answered before ctx is canceled.
+func (u *unitOfWork) ping(ctx context.Context) error {
+	err := u.work.Ping(ctx)
 	if err != nil && !health.AtConnectionLimit(err) {
-		if err := u.work.Ping(ctx); err != nil {
-			return err
-		}
+		return err
 	}
 
 	return ctx.Err() // a driver may ignore ctx, and report a success when the outage is over

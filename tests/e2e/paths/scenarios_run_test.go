@@ -53,6 +53,14 @@ var runScenarios = []scenario{
 		want: once("a a"),
 	},
 	{
+		name: "B6 permanent timeout during an outage", needs: noTransaction, given: unreliable,
+		handler: []action{func(c *call) error {
+			c.link.unreachable.Store(true)
+			return middleware.Permanent(context.DeadlineExceeded)
+		}},
+		want: refunded("a"),
+	},
+	{
 		name: "B6 slow statement in each immediate retry", needs: transaction, given: slowStatements,
 		want: outcome{states: "a retrying(1)"},
 	},
