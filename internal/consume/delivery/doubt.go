@@ -113,12 +113,18 @@ func includesFailedStatement(err error) bool {
 		return false
 	}
 
-	return slices.ContainsFunc(wrapped, includesFailedStatement)
+	// A wrapper can quote one error with %v, and wrap another.
+	addedText := fmt.Sprint(err)
+	for _, inner := range wrapped {
+		addedText = strings.Replace(addedText, fmt.Sprint(inner), "", 1)
+	}
+
+	return slices.ContainsFunc(wrapped, includesFailedStatement) || quotesFailedStatement(addedText)
 }
 
 var (
 	// serverErrorText matches a server's error as lib/pq, pgx, bun or MySQL's driver prints it.
-	serverErrorText = regexp.MustCompile(`\bpq: |\bSQLSTATE[ =]\w{5}\b|\bError \d{4}\b`)
+	serverErrorText = regexp.MustCompile(`\bpq: |\bSQLSTATE[ =]\w{5}\b|\bError \d{4} \(\w{5}\): `)
 	// abortedText matches the same parts of "the transaction is aborted".
 	abortedText = regexp.MustCompile(`(?i)pq: (current transaction is aborted|could not complete operation in a failed)|SQLSTATE[ =]25P02`)
 )
@@ -126,7 +132,7 @@ var (
 // quotesFailedStatement is like includesFailedStatement, for the text of an error that was wrapped without %w.
 func quotesFailedStatement(text string) bool {
 	// An ambient database adds the ignored statement's error to a later "aborted", as an explanation.
-	if strings.Contains(text, ambient.ToleratedRemedy) {
+	if strings.Contains(text, ambient.AbortedBy) {
 		return false
 	}
 

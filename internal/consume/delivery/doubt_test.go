@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
@@ -44,16 +45,19 @@ func TestB14_OnlyAnIgnoredStatementIsADoubt(t *testing.T) {
 		"MySQL: own error, then rolled back":     {err: errors.Join(deadlock, rolledBack)},
 		"own error without a code, then aborted": {err: errors.Join(errors.New("insert: pq: duplicate key"), aborted)},
 		"both as one text":                       {err: errors.New("pq: duplicate key; audit: pq: current transaction is aborted")},
+		"own error quoted, aborted wrapped":      {err: fmt.Errorf("insert: pq: duplicate key; audit: %w", aborted)},
 		"timeout":                                {err: context.DeadlineExceeded},
 
-		"aborted":                        {err: aborted, want: DoubtUncommitted},
-		"aborted without a code":         {err: abortedText, want: DoubtUncommitted},
-		"aborted as a text of lib/pq":    {err: errors.New("audit: pq: current transaction is aborted (25P02)"), want: DoubtUncommitted},
-		"aborted as a text of pgx":       {err: errors.New("ERROR: current transaction is aborted (SQLSTATE 25P02)"), want: DoubtUncommitted},
-		"aborted with a sentinel":        {err: fmt.Errorf("%w: %w", errors.New("repository"), aborted), want: DoubtUncommitted},
-		"aborted, and a failed rollback": {err: errors.Join(aborted, rollback), want: DoubtUncommitted},
-		"MySQL: rolled back":             {err: fmt.Errorf("audit: %w", rolledBack), want: DoubtUncommitted},
-		"nil after a failed statement":   {err: UncommittedError{Err: violation}, want: DoubtUncommitted},
+		"aborted":                            {err: aborted, want: DoubtUncommitted},
+		"aborted without a code":             {err: abortedText, want: DoubtUncommitted},
+		"aborted as a text of lib/pq":        {err: errors.New("audit: pq: current transaction is aborted (25P02)"), want: DoubtUncommitted},
+		"aborted as a text of pgx":           {err: errors.New("ERROR: current transaction is aborted (SQLSTATE 25P02)"), want: DoubtUncommitted},
+		"aborted with an application's code": {err: fmt.Errorf("Error 5001: %w", aborted), want: DoubtUncommitted},
+		"aborted with an explanation":        {err: fmt.Errorf("%s (pq: duplicate key): %w", ambient.AbortedBy, aborted), want: DoubtUncommitted},
+		"aborted with a sentinel":            {err: fmt.Errorf("%w: %w", errors.New("repository"), aborted), want: DoubtUncommitted},
+		"aborted, and a failed rollback":     {err: errors.Join(aborted, rollback), want: DoubtUncommitted},
+		"MySQL: rolled back":                 {err: fmt.Errorf("audit: %w", rolledBack), want: DoubtUncommitted},
+		"nil after a failed statement":       {err: UncommittedError{Err: violation}, want: DoubtUncommitted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, test.want, doubtOf(test.err))
