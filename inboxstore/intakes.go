@@ -20,18 +20,20 @@ type sqlIntakes struct {
 	dedup *sqlDedup
 
 	// A custom dialect can lack these statements.
-	findRecord    string
-	relabelRecord string
-	countWrites   string
+	findRecord      string
+	findUnprocessed string
+	relabelRecord   string
+	countWrites     string
 }
 
 func newSQLIntakes(db *sqlrun.Runner, dedup *sqlDedup) sqlIntakes {
 	return sqlIntakes{
-		db:            db,
-		dedup:         dedup,
-		findRecord:    db.Choose("find_record"),
-		relabelRecord: db.Choose("relabel_record"),
-		countWrites:   db.Choose("count_writes"),
+		db:              db,
+		dedup:           dedup,
+		findRecord:      db.Choose("find_record"),
+		findUnprocessed: db.Choose("find_unprocessed"),
+		relabelRecord:   db.Choose("relabel_record"),
+		countWrites:     db.Choose("count_writes"),
 	}
 }
 

@@ -44,7 +44,8 @@ func (s sqlIntakes) Retain(ctx context.Context, target, id string, in rowformat.
 // markRetained sets [rowformat.Intake.Retained] in the target's row with the given ID, if that row belongs to in.
 func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowformat.Intake, text textFunc) error {
 	var seq int64
-	found, err := s.db.Row(ctx, s.findRecord, []any{target, id}, &seq, new(string))
+	var metadata string
+	found, err := s.db.Row(ctx, s.findUnprocessed, []any{target, id}, &seq, new(string), new([]byte), &metadata)
 	if err != nil {
 		return err
 	}
@@ -52,20 +53,25 @@ func (s sqlIntakes) markRetained(ctx context.Context, target, id string, in rowf
 		return nil
 	}
 
+	_, origin := rowformat.Parse(target, id, nil, metadata)
+	from := origin.Intake
+	sameMessage := from.HasRow() && from.Consumer == in.Consumer && from.MessageID == in.MessageID
+	if !sameMessage || from.Retained {
+		return nil
+	}
+
 	r, err := s.lockIdle(ctx, seq)
 	if err != nil {
 		return err
 	}
-	if r == nil {
-		return nil
+
+	// An earlier run has stored the row, and its delivery has read the header already. Its death would free the
+	// intake's inbox row, so this run must wait for its outcome.
+	if r == nil || r.origin.Intake == nil {
+		return delivery.ErrReturning
 	}
 
-	from := r.origin.Intake
-	if !from.HasRow() || from.Consumer != in.Consumer || from.MessageID != in.MessageID {
-		return nil
-	}
-
-	from.Retained = true
+	r.origin.Intake.Retained = true
 	return s.relabel(ctx, r, text)
 }
 
