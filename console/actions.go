@@ -85,7 +85,7 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 	state = strings.ToLower(state)
 	if name == "cancel" {
 		a, known = cancelAction(box, state)
-		return a, known && (c.in != nil && box == "inbox" || c.out != nil && box == "outbox")
+		return a, known && ((c.in != nil && box == "inbox") || (c.out != nil && box == "outbox"))
 	}
 	if state != "retrying" && state != "scheduled" {
 		state = "delayed"
@@ -104,7 +104,9 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 		store := c.cfg.Outbox
 		retry := action{"retry", "Publish now", "queued for publishing", false, early, state, replay, store.RetryNow}
 		if state == "retrying" {
-			retry.Label, retry.Done, retry.Warning = "Retry now", "queued for retry", ""
+			retry.Label = "Retry now"
+			retry.Done = "queued for retry"
+			retry.Warning = ""
 		}
 		a, known = map[string]action{
 			"replay":  {"replay", "Requeue", "requeued", false, "", "dead", replay, store.Requeue},

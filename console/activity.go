@@ -81,7 +81,8 @@ func (c *activityCache) view(ctx context.Context, r activityRange, page *console
 			c.tables[b] = activity.NewTable(b.work)
 		}
 		all, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)
-		if v.Missing = errors.Is(err, errors.ErrUnsupported); err != nil && !v.Missing {
+		v.Missing = errors.Is(err, errors.ErrUnsupported)
+		if err != nil && !v.Missing {
 			return err
 		}
 		for name, series := range all {

@@ -134,7 +134,8 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 			return err
 		}
 		if r.State == withRecord {
-			r.State, r.recorded = "accepted", true
+			r.State = "accepted"
+			r.recorded = true
 		}
 		found = append(found, r)
 		return err

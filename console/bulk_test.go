@@ -90,7 +90,8 @@ func TestE1_FailuresHavePages(t *testing.T) {
 	const n = 120
 	b.fill(t, n, `INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, last_error, finished_at)
 		SELECT 'billing', 'orders', 'm-' || i, '', '{}', 'dead', 'no customer ' || char(103 + i % 20, 103 + i / 20), `+b.inSeconds("-60"))
-	groups, next := regexp.MustCompile(`>(no customer \w+)</a>`), regexp.MustCompile(`rel="next" href="\./([^"]+)"`)
+	groups := regexp.MustCompile(`>(no customer \w+)</a>`)
+	next := regexp.MustCompile(`rel="next" href="\./([^"]+)"`)
 	var sizes []int
 	seen := map[string]bool{}
 	for path := "failures?consumer=billing"; path != ""; {
@@ -100,7 +101,8 @@ func TestE1_FailuresHavePages(t *testing.T) {
 		for _, group := range found {
 			seen[group[1]] = true
 		}
-		sizes, path = append(sizes, len(found)), ""
+		sizes = append(sizes, len(found))
+		path = ""
 		if link := next.FindStringSubmatch(page); link != nil {
 			path = html.UnescapeString(link[1])
 		}

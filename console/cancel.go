@@ -24,13 +24,13 @@ func cancelAction(box, state string) (action, bool) {
 // cancelable reports whether a message in this state may be in time for Cancel and Reschedule.
 // Those are pending and scheduled messages, and retrying inbox messages.
 func cancelable(inInbox bool, state string) bool {
-	return state == "pending" || state == "scheduled" || inInbox && state == "retrying"
+	return state == "pending" || state == "scheduled" || (inInbox && state == "retrying")
 }
 
 // Cancelable reports whether the message may be in time for Cancel and Reschedule.
 // That includes an inbox message that is claimed, but not known to have started.
 func (d detail) Cancelable() bool {
-	return cancelable(d.Queue != "", d.Standing()) || d.Queue != "" && strings.HasSuffix(d.Owner, rowformat.ClaimedSuffix)
+	return cancelable(d.Queue != "", d.Standing()) || (d.Queue != "" && strings.HasSuffix(d.Owner, rowformat.ClaimedSuffix))
 }
 
 // cancelEach cancels each message in its own transaction, and adds the results to all.

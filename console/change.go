@@ -74,14 +74,18 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		fields["message_uuids"] = strings.Join(did.ids, " ")
 	}
 	c.audit(a, o.Name, o.box, fields, err)
-	status, why := http.StatusOK, ""
+	status := http.StatusOK
+	why := ""
 	if err != nil {
 		status, why = problem(err)
 	}
-	o.Asked, o.Ended, o.filter.after = o.Asked+did.Asked, o.Ended+did.Changed.Changed, did.next
+	o.Asked = o.Asked + did.Asked
+	o.Ended = o.Ended + did.Changed.Changed
+	o.filter.after = did.next
 	o.Skipped += did.Skipped
 	if o.listed != nil { // a retried message can fail again before the user continues
-		if o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return did.seen[seq] }); len(o.listed) == 0 {
+		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return did.seen[seq] })
+		if len(o.listed) == 0 {
 			did.next = place{}
 		}
 	}
@@ -147,7 +151,8 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 		}
 		return all, err
 	}
-	until, chunk := time.Now().Add(changeTime), outboxstore.MaxPage
+	until := time.Now().Add(changeTime)
+	chunk := outboxstore.MaxPage
 	if o.Name == "cancel" {
 		chunk = 1 // each message takes a transaction, so check the time after each
 	}
@@ -162,7 +167,8 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 			all.name(rows)
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
-				if seqs[i] = r.Seq; !o.Dead() {
+				seqs[i] = r.Seq
+				if !o.Dead() {
 					all.seen[r.Seq] = true
 				}
 			}

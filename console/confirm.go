@@ -46,7 +46,8 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, e
 	if s == nil && !o.Dead() && len(o.Seqs) == 0 {
 		all.rest = o.countFrom
 		err = c.listRest(ctx, o, o.source(nil), &all, all.add)
-		if all.n = len(all.listed); all.n == 0 { // a scan can find a message twice
+		all.n = len(all.listed)
+		if all.n == 0 { // a scan can find a message twice
 			all.next = all.rest
 		}
 		return all, err
@@ -57,20 +58,26 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, e
 		return o.countSelected(counting)
 	}
 	t, _ := tabOf(o.box, o.state)
-	began, f := time.Now(), o.settled()
-	f.after, all.reused = cmp.Or(o.countFrom, f.after), o.reusedEarlier
+	began := time.Now()
+	f := o.settled()
+	f.after = cmp.Or(o.countFrom, f.after)
+	all.reused = o.reusedEarlier
 	var seqs []int64
 	err = c.walk(counting, o.box, t, f, s, func(found []row, end place) (bool, error) {
 		rows, skipped := o.withoutReused(o.taken(found))
 		all.add(rows)
-		seqs, all.reused, all.next = appendNumbers(seqs, rows), all.reused+skipped, end
+		seqs = appendNumbers(seqs, rows)
+		all.reused = all.reused + skipped
+		all.next = end
 		return all.n < counted && (all.n == 0 || s != nil || time.Since(began) < countTime), nil
 	})
 	more := all.next != place{}
 	if paused := s != nil && more && timedOut(counting, err); err != nil && !paused {
 		return all, err
 	}
-	if all.listed, all.rest = numbersOf(seqs), all.next; all.n == 0 || !more || o.Dead() {
+	all.listed = numbersOf(seqs)
+	all.rest = all.next
+	if all.n == 0 || !more || o.Dead() {
 		return all, nil
 	}
 	// The content of a number never changes, so the action can search the rest later.
@@ -82,15 +89,18 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, e
 func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each func([]row)) error {
 	ctx, cancel := context.WithTimeout(ctx, max(changeTime, c.cfg.Timeout))
 	defer cancel()
-	f, seqs := o.settled(), []int64(all.listed)
+	f := o.settled()
+	seqs := []int64(all.listed)
 	f.after = all.rest
 	err := c.walk(ctx, o.box, t, f, nil, func(found []row, end place) (bool, error) {
 		rows := o.taken(found)
 		each(rows)
-		seqs, all.rest = appendNumbers(seqs, rows), end
+		seqs = appendNumbers(seqs, rows)
+		all.rest = end
 		return len(seqs) < maxListed, nil
 	})
-	if all.listed = numbersOf(seqs); timedOut(ctx, err) && (len(seqs) > 0 || all.rest != f.after) {
+	all.listed = numbersOf(seqs)
+	if timedOut(ctx, err) && (len(seqs) > 0 || all.rest != f.after) {
 		return nil
 	}
 	return err
@@ -111,7 +121,8 @@ func (o order) countSelected(ctx context.Context) (all tally, err error) {
 	}
 	rows, err := o.box.rows(ctx, seqs)
 	rows = o.applicable(rows)
-	if all.add(rows); len(o.Seqs) > shown {
+	all.add(rows)
+	if len(o.Seqs) > shown {
 		all.n = len(o.Seqs)
 	}
 	all.reused = o.reusedIn(rows...)
@@ -138,7 +149,9 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	answerLater(w)
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
-	o.listed, o.rest = nil, place{} // a rejected confirmation is counted again
+	// a rejected confirmation is counted again
+	o.listed = nil
+	o.rest = place{}
 	var err error
 	if o.Last == 0 && len(o.Seqs) == 0 {
 		o.Last, err = o.box.last(ctx)
@@ -163,10 +176,12 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	more := all.next != place{}
 	switch {
 	case all.n == 0 && more:
-		o.countFrom, o.reusedEarlier = all.next, all.reused
+		o.countFrom = all.next
+		o.reusedEarlier = all.reused
 	case all.n == 0:
 	case len(o.Seqs) == 0:
-		o.listed, o.rest = all.listed, all.rest
+		o.listed = all.listed
+		o.rest = all.rest
 	case all.n == len(all.first): // omit the selected messages that the page does not count
 		o.Seqs = appendNumbers(nil, all.first)
 	}

@@ -22,14 +22,16 @@ type modelRow struct{ state, lastError string }
 // No time reveals the move, as after a reschedule or a late commit.
 func (b *bench) shuffle(t *testing.T, random *rand.Rand, table string, model []modelRow) {
 	waiting := map[string]string{"inbox_stored": "'accepted'", "outbox_messages": "'pending'"}[table]
-	past, future := b.inSeconds("-600"), b.inSeconds("3600")
+	past := b.inSeconds("-600")
+	future := b.inSeconds("3600")
 	columns := map[string]string{
 		"pending":   "rejections = 0, last_error = NULL, finished_at = NULL, state = " + waiting + ", due_at = " + past,
 		"scheduled": "rejections = 0, last_error = NULL, finished_at = NULL, state = " + waiting + ", due_at = " + future,
 		"retrying":  "rejections = 1, last_error = 'ERROR', finished_at = NULL, state = " + waiting + ", due_at = " + future,
 		"dead":      "rejections = 1, last_error = 'ERROR', finished_at = " + past + ", state = 'dead'",
 	}
-	states, moves := slices.Sorted(maps.Keys(columns)), map[modelRow][]string{}
+	states := slices.Sorted(maps.Keys(columns))
+	moves := map[modelRow][]string{}
 	for i := range model {
 		if model[i].state == "" || random.IntN(2) == 0 {
 			model[i] = modelRow{states[random.IntN(len(states))], []string{"declined", "declined", "timeout"}[random.IntN(3)]}
@@ -65,16 +67,21 @@ func TestE2_ActionChangesOnlyConfirmedMessages(t *testing.T) {
 		"outbox dead replay", "outbox dead discard", "outbox retrying retry", "outbox scheduled retry", "outbox pending cancel", "outbox scheduled cancel",
 	}
 	for seed, action := range actions {
-		box, state, name := strings.Fields(action)[0], strings.Fields(action)[1], strings.Fields(action)[2]
+		box := strings.Fields(action)[0]
+		state := strings.Fields(action)[1]
+		name := strings.Fields(action)[2]
 		for _, filter := range []string{"", "error=declined", "payload=YES&ignore-case=1"} {
 			if filter == "error=declined" && state != "dead" && state != "retrying" {
 				continue
 			}
 			t.Run(action+" "+filter, func(t *testing.T) {
-				b, random := onSQLite(t), rand.New(rand.NewPCG(uint64(seed), uint64(len(filter))))
-				table, consumer := "outbox_messages", [2]string{}
+				b := onSQLite(t)
+				random := rand.New(rand.NewPCG(uint64(seed), uint64(len(filter))))
+				table := "outbox_messages"
+				consumer := [2]string{}
 				if box == "inbox" {
-					table, consumer = "inbox_stored", [2]string{"consumer, ", "'billing', "}
+					table = "inbox_stored"
+					consumer = [2]string{"consumer, ", "'billing', "}
 				}
 				model := make([]modelRow, 100)
 				b.fill(t, len(model), "INSERT INTO "+table+" ("+consumer[0]+"topic, message_id, payload, metadata, due_at) "+

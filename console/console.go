@@ -83,7 +83,7 @@ func (cfg *Config) prepare() error {
 	if cfg.Access == nil {
 		errs = append(errs, errors.New("console: Config.Access is nil; set it to a function that returns console.ReadOnly, console.Operator or other permissions for each user"))
 	}
-	if link, err := url.Parse(cfg.Link); cfg.Link != "" && (err != nil || link.Scheme != "https" && link.Scheme != "http") {
+	if link, err := url.Parse(cfg.Link); cfg.Link != "" && (err != nil || (link.Scheme != "https" && link.Scheme != "http")) {
 		errs = append(errs, errors.New("console: Config.Link must be a URL that starts with https:// or http://"))
 	}
 	if cfg.Timeout < 0 {
@@ -199,7 +199,8 @@ func guarded(next http.Handler) http.Handler {
 		}
 		if !strings.HasPrefix(r.URL.Path, "/") { // the slash was stripped with the prefix
 			r = r.Clone(r.Context())
-			r.URL.Path, r.URL.RawPath = "/"+r.URL.Path, ""
+			r.URL.Path = "/" + r.URL.Path
+			r.URL.RawPath = ""
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		next.ServeHTTP(w, r)

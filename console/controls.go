@@ -41,7 +41,8 @@ func (c *console) audit(a Access, action string, b *box, fields watermill.LogFie
 
 // auditOne is like audit, for a change of one message or one pause.
 func (c *console) auditOne(a Access, action string, b *box, fields watermill.LogFields, changed bool, err error) {
-	fields["asked"], fields["changed"] = 1, 0
+	fields["asked"] = 1
+	fields["changed"] = 0
 	if changed {
 		fields["changed"] = 1
 	}

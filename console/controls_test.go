@@ -232,7 +232,7 @@ type deadlineRecorder struct {
 
 func (w *deadlineRecorder) SetWriteDeadline(deadline time.Time) error {
 	// As in HTTP/2, an expired deadline cannot be extended.
-	w.expired = w.expired || !w.deadline.IsZero() && time.Now().After(w.deadline)
+	w.expired = w.expired || (!w.deadline.IsZero() && time.Now().After(w.deadline))
 	w.deadline = deadline
 	return nil
 }

@@ -61,7 +61,8 @@ func (c countedConn) Exec(ctx context.Context, query string, args ...any) (int64
 
 // countedPage returns a console on db, and the number of its round trips. Each query outside a transaction takes the time in delay.
 func countedPage(t *testing.T, db *sql.DB, d dialect.Dialect) (get func(path string), n, delay *atomic.Int64) {
-	n, delay = new(atomic.Int64), new(atomic.Int64)
+	n = new(atomic.Int64)
+	delay = new(atomic.Int64)
 	work := uow.New(counted{uow.SQL(db), n, delay}, d)
 	page, err := console.New(console.Config{
 		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Access: func(*http.Request) console.Access { return console.Operator },

@@ -14,7 +14,8 @@ const countsWait = 100 * time.Millisecond
 // counts only by consumer. The Processed and Published tabs have no count.
 func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]number {
 	consumer := f.Consumer
-	if f.Consumer = ""; f.Narrow() {
+	f.Consumer = ""
+	if f.Narrow() {
 		return nil
 	}
 	select {
@@ -37,13 +38,17 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 	var sum standing
 	for _, s := range withFailures(all, known.failures, true) {
 		if (s.Consumer == "") == (b == c.out) && (consumer == "" || consumer == s.Consumer) {
-			sum.Waiting, sum.Scheduled, sum.Running = sum.Waiting.plus(s.Waiting), sum.Scheduled.plus(s.Scheduled), sum.Running.plus(s.Running)
-			sum.Dead, sum.Failing = sum.Dead.plus(s.Dead), sum.Failing.plus(s.Failing)
+			sum.Waiting = sum.Waiting.plus(s.Waiting)
+			sum.Scheduled = sum.Scheduled.plus(s.Scheduled)
+			sum.Running = sum.Running.plus(s.Running)
+			sum.Dead = sum.Dead.plus(s.Dead)
+			sum.Failing = sum.Failing.plus(s.Failing)
 		}
 	}
 	counts := map[string]number{"pending": sum.Waiting, "scheduled": sum.Scheduled, "running": sum.Running}
 	if time.Since(known.grouped) <= expiry {
-		counts["dead"], counts["retrying"] = sum.Dead, sum.Failing
+		counts["dead"] = sum.Dead
+		counts["retrying"] = sum.Failing
 	}
 	return counts
 }

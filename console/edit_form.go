@@ -21,10 +21,13 @@ type editForm struct {
 func (c *console) editForm(d detail) editForm {
 	form := editForm{URL: editURL(d)}
 	if m := limitMetadata(metadata(d.Metadata)); m.Omitted == 0 { // saving a part would delete the rest
-		form.Metadata, form.MetadataEditable = asJSON(m.Entries), true
+		form.Metadata = asJSON(m.Entries)
+		form.MetadataEditable = true
 	}
 	if payload := string(d.Payload); c.cfg.Payload == nil && editable(payload) {
-		form.Payload, form.Editable, form.JSON = payload, true, jsonedit.Applies(d.Payload)
+		form.Payload = payload
+		form.Editable = true
+		form.JSON = jsonedit.Applies(d.Payload)
 	}
 	return form
 }

@@ -56,7 +56,8 @@ func TestConcurrentEditsSaveOnce(t *testing.T) {
 	pages := make([]string, 4)
 	var requests sync.WaitGroup
 	for i := range pages {
-		request, recorder := b.form(t, action, "payload={}"), httptest.NewRecorder()
+		request := b.form(t, action, "payload={}")
+		recorder := httptest.NewRecorder()
 		requests.Go(func() {
 			b.mux.ServeHTTP(recorder, request)
 			pages[i] = recorder.Body.String()

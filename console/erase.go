@@ -33,7 +33,9 @@ func erasureOf(d detail) erasure {
 		e.Topic, _, _, _ = d.asWas()
 	}
 	// The form repeats these fields. A truncated field is still too long to be a valid selection.
-	e.MessageID, e.Consumer, e.Topic = truncate(e.MessageID, maxField), truncate(e.Consumer, maxField), truncate(e.Topic, maxField)
+	e.MessageID = truncate(e.MessageID, maxField)
+	e.Consumer = truncate(e.Consumer, maxField)
+	e.Topic = truncate(e.Topic, maxField)
 	return erasure{e}
 }
 
@@ -107,9 +109,11 @@ func (c *console) eraseDryRun(w http.ResponseWriter, r *http.Request, a Access) 
 	all := c.eraseAll(r.Context(), a, e)
 	// A pasted value may have surrounding spaces, but so may a real one.
 	trimmed := e
-	trimmed.MessageID, trimmed.Tenant = strings.TrimSpace(e.MessageID), strings.TrimSpace(e.Tenant)
+	trimmed.MessageID = strings.TrimSpace(e.MessageID)
+	trimmed.Tenant = strings.TrimSpace(e.Tenant)
 	if all.Empty() && !all.Failed() && trimmed != e && trimmed.validate() == nil {
-		e, all = trimmed, c.eraseAll(r.Context(), a, trimmed)
+		e = trimmed
+		all = c.eraseAll(r.Context(), a, trimmed)
 	}
 	step := "confirm"
 	if all.Empty() || all.Failed() {
@@ -166,7 +170,9 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 		if done == nil {
 			continue
 		}
-		b, result, err := boxes[i], done.EraseResult, done.Err
+		b := boxes[i]
+		result := done.EraseResult
+		err := done.Err
 		if !e.DryRun {
 			c.audit(a, "erase", b, watermill.LogFields{
 				"message_uuids": e.MessageID, "tenant": e.Tenant, "name": cmp.Or(e.Consumer, e.Topic),
@@ -182,7 +188,8 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 					logReadFailed.Log(c.cfg.Logger, err, nil)
 				}
 			}
-			all.status, one.Problem = cmp.Or(all.status, status), why
+			all.status = cmp.Or(all.status, status)
+			one.Problem = why
 		}
 		all.Boxes = append(all.Boxes, one)
 	}

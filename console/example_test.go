@@ -59,7 +59,8 @@ func Example() {
 	mux.Handle("/messages/", http.StripPrefix("/messages", requireLogin(passwords, page)))
 
 	for _, password := range []string{"wrong", "secret"} {
-		request, response := httptest.NewRequest(http.MethodGet, "/messages/", nil), httptest.NewRecorder()
+		request := httptest.NewRequest(http.MethodGet, "/messages/", nil)
+		response := httptest.NewRecorder()
 		request.SetBasicAuth("on-call", password)
 		mux.ServeHTTP(response, request)
 		fmt.Println(response.Code)

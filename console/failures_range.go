@@ -43,8 +43,10 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 		if err != nil {
 			return found, err
 		}
-		dead, more := i == 0, end != (place{})
-		found.MoreDead, found.MoreFailing = found.MoreDead || dead && more, found.MoreFailing || !dead && more
+		dead := i == 0
+		more := end != (place{})
+		found.MoreDead = found.MoreDead || (dead && more)
+		found.MoreFailing = found.MoreFailing || (!dead && more)
 		for _, r := range rows {
 			at := slices.MinFunc([]time.Time{r.At, f.period.now}, time.Time.Compare)
 			groups.Add(fingerprint.Failure{

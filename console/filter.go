@@ -109,7 +109,8 @@ func (f filter) Form() url.Values {
 // range between a list of past times and a list of future times.
 func (f filter) For(t tab) template.URL {
 	if inFuture(f.State) != inFuture(t.State) {
-		f.From, f.To = "", ""
+		f.From = ""
+		f.To = ""
 	}
 	v := f.values()
 	for name := range v {
@@ -135,7 +136,8 @@ func (f filter) fits(t tab) error {
 // trimmed returns the filter without spaces around the consumer and topic, which pasted names often
 // have. Real names can have such spaces too, so callers try the untrimmed filter first.
 func (f filter) trimmed() filter {
-	f.Consumer, f.Topic = strings.TrimSpace(f.Consumer), strings.TrimSpace(f.Topic)
+	f.Consumer = strings.TrimSpace(f.Consumer)
+	f.Topic = strings.TrimSpace(f.Topic)
 	return f
 }
 
@@ -148,7 +150,8 @@ func (f filter) Everywhere() template.URL { return filter{State: anyState, Searc
 // IgnoringCase returns the query string of the first page of the same search, without regard to letter
 // case. It returns "" if the text is not valid for such a search.
 func (f filter) IgnoringCase() template.URL {
-	if f.Search.IgnoreCase = true; f.Search.Validate("", "") != nil {
+	f.Search.IgnoreCase = true
+	if f.Search.Validate("", "") != nil {
 		return ""
 	}
 	return f.Query()
@@ -162,7 +165,7 @@ func (f filter) allows(a Access) bool { return !f.Search.Active() || payloads(a)
 
 // excludes applies the consumer, topic and error filters to a row whose statement has not.
 func (f filter) excludes(r row) bool {
-	return f.Consumer != "" && r.Consumer() != f.Consumer || f.Topic != "" && r.TopicName() != f.Topic || !strings.Contains(r.LastError, f.Error)
+	return (f.Consumer != "" && r.Consumer() != f.Consumer) || (f.Topic != "" && r.TopicName() != f.Topic) || !strings.Contains(r.LastError, f.Error)
 }
 
 // Period describes the time range in UTC. It is empty if there is none.

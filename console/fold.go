@@ -39,13 +39,15 @@ func fold(text string) []segment {
 		for len(ends) > 0 && ends[len(ends)-1] <= offset {
 			end := ends[len(ends)-1]
 			segments = append(segments, segment{Text: text[done:end], Closes: true})
-			done, ends = end, ends[:len(ends)-1]
+			ends = ends[:len(ends)-1]
+			done = end
 		}
 	}
 	for _, b := range limitBlocks(blocks(text)) {
 		closeUpTo(b.head)
 		segments = append(segments, segment{Text: text[done:b.head]}, segment{Text: text[b.head : b.body-1], Opens: true})
-		done, ends = b.body, append(ends, b.end)
+		done = b.body
+		ends = append(ends, b.end)
 	}
 	closeUpTo(len(text))
 	return append(segments, segment{Text: text[done:]})
@@ -63,7 +65,8 @@ func blocks(text string) (found []block) {
 	for i, c := range []byte(text) {
 		switch {
 		case inString:
-			inString, escaped = escaped || c != '"', !escaped && c == '\\'
+			inString = escaped || c != '"'
+			escaped = !escaped && c == '\\'
 		case c == '"':
 			inString = true
 		case c == '\n':
@@ -76,12 +79,13 @@ func blocks(text string) (found []block) {
 			open = append(open, b)
 		case c == ']' || c == '}':
 			b := open[len(open)-1]
-			open, b.end = open[:len(open)-1], line
+			open = open[:len(open)-1]
+			b.end = line
 			if blank && b.body > 0 && b.body < b.end && b.depth > 0 && b.depth <= maxFoldDepth {
 				found = append(found, b)
 			}
 		}
-		blank = c == '\n' || blank && (c == ' ' || c == '\t')
+		blank = c == '\n' || (blank && (c == ' ' || c == '\t'))
 	}
 	slices.SortFunc(found, func(a, b block) int { return cmp.Compare(a.head, b.head) })
 	return found

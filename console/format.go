@@ -43,9 +43,11 @@ func indent(payload []byte, limit int) (string, bool) {
 	var inString, escaped bool
 	for _, c := range compact.Bytes() {
 		if inString {
-			inString, escaped = escaped || c != '"', !escaped && c == '\\'
+			inString = escaped || c != '"'
+			escaped = !escaped && c == '\\'
 		} else {
-			opened, closes := previous == '[' || previous == '{', c == ']' || c == '}'
+			opened := previous == '[' || previous == '{'
+			closes := c == ']' || c == '}'
 			if opened {
 				depth++
 			}
@@ -60,7 +62,8 @@ func indent(payload []byte, limit int) (string, bool) {
 			} else if previous == ':' {
 				out.WriteByte(' ')
 			}
-			previous, inString = c, c == '"'
+			previous = c
+			inString = c == '"'
 		}
 		out.WriteByte(c)
 		if out.Len() > limit {
@@ -79,7 +82,8 @@ type metadataView struct {
 // limitMetadata selects entries in key order, and omits those that would exceed maxShown in total.
 func limitMetadata(all map[string]string) metadataView {
 	const markup = len("<dt></dt><dd></dd>")
-	shown, left := map[string]string{}, maxShown
+	shown := map[string]string{}
+	left := maxShown
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		if size := markup + len(key) + len(all[key]); size <= left {
 			shown[key] = all[key]

@@ -9,7 +9,8 @@ import (
 )
 
 func TestOversizedInputIsNotRepeated(t *testing.T) {
-	b, long := onSQLite(t), strings.Repeat("a/", 100_000)
+	b := onSQLite(t)
+	long := strings.Repeat("a/", 100_000)
 	b.die(t, "billing", "m", "failed")
 	for _, path := range []string{long, long[:2000], "find?id=" + long, "inbox?consumer=" + long} {
 		assert.Less(t, len(b.get(t, path, http.StatusRequestURITooLong)), 200)

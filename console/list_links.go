@@ -50,7 +50,8 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 func shortened(cursors []string) []string {
 	size := 0
 	for i := len(cursors) - 1; i > 0; i-- {
-		if size += len("&"+earlierPages+"=") + len(cursors[i]); size > maxEarlier {
+		size += len("&"+earlierPages+"=") + len(cursors[i])
+		if size > maxEarlier {
 			return slices.Concat(cursors[:1], cursors[i+1:])
 		}
 	}

@@ -31,7 +31,8 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 	case len(seqs) > 0:
 		statement, list = b.name+"_marks", sqlrun.JSON(seqs)
 	case len(names) > 0:
-		statement, list = "handled_marks", sqlrun.JSON(names)
+		statement = "handled_marks"
+		list = sqlrun.JSON(names)
 	default:
 		return nil
 	}
@@ -41,7 +42,7 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 	}
 	for _, m := range marked {
 		for i, r := range rows {
-			if r.Seq == m.Seq && (r.Seq != 0 || r.Queue == m.Queue && r.MessageID == m.MessageID) {
+			if r.Seq == m.Seq && (r.Seq != 0 || (r.Queue == m.Queue && r.MessageID == m.MessageID)) {
 				rows[i].Mark = msgrow.Mark{Canceled: r.Canceled || m.Canceled, Erased: r.Erased || m.Erased}
 			}
 		}

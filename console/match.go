@@ -26,7 +26,8 @@ func matchOf(found search.Match, entry string) *match {
 	// Indentation is collapsed, so read more than the preview shows.
 	before := found.Before[max(0, len(found.Before)-previewBytes):]
 	after := found.After[:min(len(found.After), previewBytes)]
-	cutBefore, cutAfter := len(before) < len(found.Before), len(after) < len(found.After)
+	cutBefore := len(before) < len(found.Before)
+	cutAfter := len(after) < len(found.After)
 	if cutBefore {
 		before = bytes.TrimLeft(before, string(utf8.RuneError)) // a partial character
 	}
@@ -36,7 +37,8 @@ func matchOf(found search.Match, entry string) *match {
 	m := &match{Text: leading(found.Text, previewLength, false), After: leading(after, matchContext, cutAfter), wholeWord: found.WholeWord}
 	m.Entry = leading([]byte(entry), previewLength, false)
 	line := collapsed(bytes.TrimPrefix(before, []byte("\ufeff")))
-	if m.Before = string(line[max(0, len(line)-matchContext):]); cutBefore || len(line) > matchContext {
+	m.Before = string(line[max(0, len(line)-matchContext):])
+	if cutBefore || len(line) > matchContext {
 		m.Before = "…" + m.Before
 	}
 	return m

@@ -128,7 +128,8 @@ func TestE13_WholeWordsComeFirstOnEachPage(t *testing.T) {
 	b := onSQLite(t)
 	var all []string
 	for i := range 60 {
-		id, order := fmt.Sprintf("m%02d", i), fmt.Sprint(i+1, "526")
+		id := fmt.Sprintf("m%02d", i)
+		order := fmt.Sprint(i+1, "526")
 		if i == 10 { // the last row of the first page
 			order = "526"
 		}

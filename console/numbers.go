@@ -26,7 +26,8 @@ func (n numbers) String() string {
 	var data []byte
 	var previous int64
 	for _, seq := range n {
-		data, previous = binary.AppendUvarint(data, uint64(seq-previous)), seq
+		data = binary.AppendUvarint(data, uint64(seq-previous))
+		previous = seq
 	}
 	return base64.RawURLEncoding.EncodeToString(data)
 }
@@ -43,7 +44,8 @@ func parseNumbers(text string) (n numbers, _ error) {
 			return nil, errForm
 		}
 		seq += int64(difference)
-		n, data = append(n, seq), data[size:]
+		data = data[size:]
+		n = append(n, seq)
 	}
 	return n, nil
 }

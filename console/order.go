@@ -38,10 +38,12 @@ type order struct {
 
 func (c *console) parseOrder(v url.Values) (o order, err error) {
 	known := false
-	if o.action, known = c.action(v.Get("box"), v.Get("action"), v.Get("state")); !known {
+	o.action, known = c.action(v.Get("box"), v.Get("action"), v.Get("state"))
+	if !known {
 		return o, errForm
 	}
-	if o.box = c.in; v.Get("box") == "outbox" {
+	o.box = c.in
+	if v.Get("box") == "outbox" {
 		o.box = c.out
 	}
 	o.At = time.Now()
@@ -212,7 +214,7 @@ func (o order) settled() filter {
 	if o.Dead() {
 		f.older += time.Since(o.At)
 	}
-	if (o.state == "pending" || o.state == "retrying" && f.period.set()) && !f.period.tooLate(f.period.now) {
+	if (o.state == "pending" || (o.state == "retrying" && f.period.set())) && !f.period.tooLate(f.period.now) {
 		f.period.to = f.period.now
 	}
 	f.later = o.Name == "retry"

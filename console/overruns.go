@@ -66,9 +66,11 @@ func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbe
 
 // messageIDs returns the IDs of each consumer's longest runs. After an error, a message has only its number.
 func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) map[int64]string {
-	ids, named := map[int64]string{}, map[string]int{}
+	ids := map[int64]string{}
+	named := map[string]int{}
 	for _, o := range list {
-		if named[o.Consumer]++; named[o.Consumer] > namedOverruns {
+		named[o.Consumer]++
+		if named[o.Consumer] > namedOverruns {
 			continue
 		}
 		if id, known := c.view.overruns.ids[o.Seq]; known {

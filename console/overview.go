@@ -104,7 +104,8 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 			var queue string
 			var n split
 			err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded)
-			if n.read = n.scheduled + n.failed; rowformat.IsRetryQueue(queue) {
+			n.read = n.scheduled + n.failed
+			if rowformat.IsRetryQueue(queue) {
 				n.failed = 0 // the failure groups count these, and omit copies of processed messages
 			}
 			consumer := rowformat.Consumer(queue)
@@ -117,7 +118,8 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		rows, end, err = b.delayed(ctx, filter{}, mostOpen)
 		for _, r := range rows {
 			n := splits[r.Queue]
-			if n.read++; r.failed() {
+			n.read++
+			if r.failed() {
 				n.failed++
 			} else {
 				n.scheduled++
@@ -126,11 +128,13 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		}
 	}
 	for i := range all {
-		s, n := &all[i], splits[all[i].Consumer]
+		s := &all[i]
+		n := splits[all[i].Consumer]
 		limited := end != (place{}) || s.Waiting.N+s.Delayed.N+s.Running.N > mostOpen
 		uncounted := limited && n.read < s.Delayed.N
 		s.Scheduled = number{N: n.scheduled, More: s.Delayed.More || uncounted}
-		s.failed, s.unrecorded = n.failed, n.unrecorded
+		s.failed = n.failed
+		s.unrecorded = n.unrecorded
 	}
 	return err
 }
@@ -165,7 +169,8 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 		}
 		s.Waiting, s.Running = s.Waiting.plus(now.Waiting), s.Running.plus(now.Running)
 		s.Delayed = s.Delayed.plus(now.Delayed)
-		s.Oldest, s.Cut = max(s.Oldest, now.Oldest), s.Cut || now.Cut
+		s.Oldest = max(s.Oldest, now.Oldest)
+		s.Cut = s.Cut || now.Cut
 		return nil
 	})
 	for _, s := range known {
@@ -199,11 +204,13 @@ func withFailures(all []standing, found failures, known bool) []standing {
 	}
 	slices.SortStableFunc(all, byName)
 	for i := range all {
-		s, of := &all[i], found.in
+		s := &all[i]
+		of := found.in
 		if s.Consumer == "" {
 			of = found.out
 		}
-		s.Failing, s.Dead = number{More: of.MoreFailing, Unknown: !known}, number{More: of.MoreDead, Unknown: !known}
+		s.Failing = number{More: of.MoreFailing, Unknown: !known}
+		s.Dead = number{More: of.MoreDead, Unknown: !known}
 		for _, group := range of.Groups {
 			if group.Consumer == s.Consumer {
 				s.Failing.N += int64(group.Failing - group.Uncounted) // as in the list of retrying messages
@@ -214,7 +221,8 @@ func withFailures(all []standing, found failures, known bool) []standing {
 		// deliveries, and those beyond the read limit. Correct the total with the counts taken from
 		// the message table itself.
 		if n := max(s.Failing.N+s.unrecorded, s.failed); n > s.Failing.N {
-			s.Failing.N, s.Failing.More = n, s.Failing.More || s.Scheduled.More
+			s.Failing.N = n
+			s.Failing.More = s.Failing.More || s.Scheduled.More
 		}
 	}
 	return all

@@ -53,7 +53,8 @@ func charts(s sample) map[string]chart {
 		if len(points) > 0 {
 			now := chart{Depth: line(points, s.at, depthOf), Oldest: line(points, s.at, oldestOf), Since: points[0].at}
 			for _, p := range points {
-				now.Deepest, now.Eldest = max(now.Deepest, p.depth), max(now.Eldest, p.oldest)
+				now.Deepest = max(now.Deepest, p.depth)
+				now.Eldest = max(now.Eldest, p.oldest)
 			}
 			all[name] = now
 		}
@@ -170,7 +171,8 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 		}
 		if err == nil && len(found) == 0 && l.MessageID != "" { // the header's box also accepts a key
 			byKey := l
-			byKey.MessageID, byKey.IdempotencyKey = "", l.MessageID
+			byKey.MessageID = ""
+			byKey.IdempotencyKey = l.MessageID
 			if found, err = c.findings(ctx, byKey); len(found) > 0 {
 				l = byKey
 			}
@@ -185,7 +187,9 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
-		data["Findings"], data["Named"], data["Lookup"] = found, l.MessageID == "", l
+		data["Findings"] = found
+		data["Named"] = l.MessageID == ""
+		data["Lookup"] = l
 	}
 	c.show(w, r, a, "find", "Find a message", data)
 }

@@ -41,7 +41,8 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 		c.auditOne(a, "pause", b, watermill.LogFields{"name": p.Name, "reason": p.Reason}, changed, err)
 		result := "is paused"
 		if !changed {
-			result, note = "was already paused", "The existing pause and its reason were not changed."
+			result = "was already paused"
+			note = "The existing pause and its reason were not changed."
 		}
 		if b == c.out && err == nil && c.lacksTopic(r.Context(), p.Name) {
 			note = "The outbox has no messages that match this name. If it is wrong, the pause stops nothing. Letter case matters."
@@ -75,10 +76,12 @@ func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access
 		answerLater(w)
 		changed, err := c.controls(b).Resume(r.Context(), name)
 		c.auditOne(a, "resume", b, watermill.LogFields{"name": name}, changed, err)
-		result, note := "was resumed", "Its handlers start again within a few seconds."
+		result := "was resumed"
+		note := "Its handlers start again within a few seconds."
 		switch {
 		case !changed:
-			result, note = "has no pause to end", ""
+			result = "has no pause to end"
+			note = ""
 		case b == c.out:
 			note = "Publishing continues within 5 s, unless another pause matches the topic."
 		}
@@ -88,9 +91,11 @@ func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access
 
 // validPause reports whether name can be paused. If not, it responds with an error page.
 func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b *box, name string) bool {
-	subject, fault := "The consumer name ", rowformat.ConsumerProblem(name)
+	subject := "The consumer name "
+	fault := rowformat.ConsumerProblem(name)
 	if b == c.out {
-		subject, fault = "The pause ", storage.OnlyTopics(name).Fault()
+		subject = "The pause "
+		fault = storage.OnlyTopics(name).Fault()
 		if name == "" {
 			fault = `has no topic; enter a topic, or a prefix such as "orders.*"`
 		}

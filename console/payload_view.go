@@ -18,9 +18,11 @@ type copyButton struct {
 func copyButtonFor(name, shown string, truncated bool) (b copyButton) {
 	switch {
 	case truncated:
-		b.Label, b.Warning = "Copy partial "+name, "The "+name+" is too large to display in full, so a copy is incomplete."
+		b.Label = "Copy partial " + name
+		b.Warning = "The " + name + " is too large to display in full, so a copy is incomplete."
 	case sanitize(shown) != shown:
-		b.Label, b.Warning = "Copy "+name+" as shown", "The "+name+" has control characters or invalid UTF-8. The page and a copy have � in their place."
+		b.Label = "Copy " + name + " as shown"
+		b.Warning = "The " + name + " has control characters or invalid UTF-8. The page and a copy have � in their place."
 	case shown != "":
 		b.Label = "Copy " + name
 	}
@@ -55,9 +57,11 @@ func (c *console) readable(d detail) payloadView {
 		custom := c.cfg.Payload(d.TopicName(), d.message())
 		return textView(truncate(custom, maxFormatted), len(custom) > maxFormatted)
 	}
-	payload, rest := d.Payload, ""
+	payload := d.Payload
+	rest := ""
 	if len(payload) > maxShown {
-		payload, rest = whole(payload[:maxShown]), fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
+		payload = whole(payload[:maxShown])
+		rest = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
 	}
 	if !utf8.Valid(payload) {
 		const first = 512
@@ -70,7 +74,8 @@ func (c *console) readable(d detail) payloadView {
 	shown := strings.ReplaceAll(string(payload), "\r\n", "\n")
 	view := textView(shown+rest, rest != "")
 	if view.Copy.Warning == "" && len(shown) != len(payload) {
-		view.Copy.Label, view.Copy.Warning = "Copy payload as shown", "The payload has CRLF line endings. The page and a copy have LF in their place."
+		view.Copy.Label = "Copy payload as shown"
+		view.Copy.Warning = "The payload has CRLF line endings. The page and a copy have LF in their place."
 	}
 	return view
 }

@@ -55,7 +55,8 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 	listed := map[int64]row{}
 	for _, r := range rows {
 		if r.Seq != 0 && !r.Erased {
-			seqs, listed[r.Seq] = append(seqs, r.Seq), r
+			seqs = append(seqs, r.Seq)
+			listed[r.Seq] = r
 		}
 	}
 	if !payloads(a) || len(seqs) == 0 || !b.hasPreviews {
@@ -68,7 +69,9 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 	err = b.read(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
 		var h head
 		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
-		h.State, h.LastError = listed[h.Seq].State, listed[h.Seq].LastError // they identify an original
+		// they identify an original
+		h.State = listed[h.Seq].State
+		h.LastError = listed[h.Seq].LastError
 		all = append(all, h)
 		return err
 	})
@@ -95,7 +98,8 @@ func (c *console) previews(ctx context.Context, heads []head, unread error) map[
 		} else if text, failure := c.redacted(h.detail); failure == nil {
 			all[h.Seq] = preview{Text: oneLine(truncate(text, maxFormatted), false)}
 		} else {
-			all[h.Seq], err = preview{Note: "No preview; see the log"}, failure
+			all[h.Seq] = preview{Note: "No preview; see the log"}
+			err = failure
 		}
 	}
 	if err = errors.Join(unread, err); err != nil && ctx.Err() == nil {
@@ -105,7 +109,8 @@ func (c *console) previews(ctx context.Context, heads []head, unread error) map[
 }
 
 func rawPreview(d detail) preview {
-	head, cut := d.Payload, int64(len(d.Payload)) < d.Size
+	head := d.Payload
+	cut := int64(len(d.Payload)) < d.Size
 	if cut {
 		head = whole(head)
 	}

@@ -32,7 +32,8 @@ func (o order) source(s *searcher) tab {
 	default:
 		return t
 	}
-	if t.most = outboxstore.MaxPage; s != nil {
+	t.most = outboxstore.MaxPage
+	if s != nil {
 		t.most = searchStepWithMetadata
 	}
 	return t
@@ -54,7 +55,9 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 		page.After = f.after.seq
 	}
 	if n.search == nil {
-		page.Topic, page.Error, page.Age = f.Topic, f.part(), age
+		page.Topic = f.Topic
+		page.Error = f.part()
+		page.Age = age
 	}
 	return page
 }
@@ -104,7 +107,8 @@ func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, row
 // row completes r from its envelope, whose metadata counts toward the byte limit of a search.
 func (n *numberScan) row(e outboxstore.Envelope, r msgrow.Row) row {
 	n.search.countMetadata(e.Message.Metadata)
-	r.Topic, r.MessageID = e.Topic, e.Message.UUID
+	r.Topic = e.Topic
+	r.MessageID = e.Message.UUID
 	return row{Row: r, part: byNumber}
 }
 

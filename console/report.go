@@ -60,8 +60,10 @@ func (r report) unpublished() (u unpublished) {
 		if r.pausedTopics.holdsTopic(g.Topic) {
 			continue
 		}
-		if u.N += int64(g.Uncounted); g.Uncounted > largest {
-			largest, u.cause = g.Uncounted, g.Error
+		u.N += int64(g.Uncounted)
+		if g.Uncounted > largest {
+			largest = g.Uncounted
+			u.cause = g.Error
 		}
 	}
 	u.More = r.failures.out.MoreFailing
@@ -90,15 +92,18 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	})
 	r.sample, err = c.sample.now(ctx, c.pace.counts)
 	err = errors.Join(err, <-controls)
-	groupErr, activityErr := <-grouped, <-active
-	if err != nil || groupErr != nil && !timedOut(ctx, groupErr) {
+	groupErr := <-grouped
+	activityErr := <-active
+	if err != nil || (groupErr != nil && !timedOut(ctx, groupErr)) {
 		return report{}, errors.Join(err, groupErr)
 	}
 	if activityErr != nil && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, activityErr, nil)
 	}
 	r.failuresUnread = groupErr != nil
-	r.activity.Range, r.activity.Ranges, r.activity.Unread = span, activityRanges, activityErr != nil
+	r.activity.Range = span
+	r.activity.Ranges = activityRanges
+	r.activity.Unread = activityErr != nil
 	var processes map[string]summary.Process
 	if c.in != nil {
 		processes = summary.Processes(r.routers.list, func(name string) time.Time { return r.activity.byName[name].activeAt })
@@ -145,7 +150,9 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 		if s.Consumer == "" {
 			row.pauses = int64(len(r.pausedTopics.List))
 		} else if r.pausedConsumers.Of(s.Consumer) != nil {
-			row.pauses, row.backlog, row.Throttle = 1, 0, nil
+			row.pauses = 1
+			row.backlog = 0
+			row.Throttle = nil
 		} else if s.Throttle != nil {
 			row.backlog = 0
 		}

@@ -44,7 +44,8 @@ func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Ac
 			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, utc(due))
 		}
 		if d.Seq == 0 {
-			result.Back, result.Label = b.name, "Back to the list"
+			result.Back = b.name
+			result.Label = "Back to the list"
 		}
 		c.report(w, r, a, "Reschedule a message", result, err)
 	}

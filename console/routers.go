@@ -77,7 +77,8 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	}
 	switch list, overruns, err := cache.readWithOverruns(ctx); {
 	case errors.Is(err, errors.ErrUnsupported):
-		cache.view, cache.expires = routersView{Missing: true}, time.Now().Add(c.pace.details)
+		cache.view = routersView{Missing: true}
+		cache.expires = time.Now().Add(c.pace.details)
 	case err != nil:
 		if ctx.Err() == nil {
 			logReadFailed.Log(c.cfg.Logger, err, nil)
@@ -85,7 +86,8 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		return routersView{Unread: true}
 	default:
 		list, _ = activity.SplitObsolete(list)
-		cache.view, cache.expires = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}, time.Now().Add(freshFor)
+		cache.view = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}
+		cache.expires = time.Now().Add(freshFor)
 	}
 	return cache.view
 }

@@ -60,7 +60,8 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 		checked = b.work
 		switch active, err := backend.Of(b.work).RowSecurity(uow.Detach(ctx)); {
 		case err != nil:
-			if view.unread = true; ctx.Err() == nil {
+			view.unread = true
+			if ctx.Err() == nil {
 				logReadFailed.Log(c.cfg.Logger, err, nil)
 			}
 		case active.Found() && !slices.Contains(view.active, active):
@@ -68,7 +69,8 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 		}
 	}
 	if !view.unread {
-		cache.view, cache.expires = view, time.Now().Add(c.pace.details)
+		cache.view = view
+		cache.expires = time.Now().Add(c.pace.details)
 	}
 	return view
 }

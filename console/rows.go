@@ -195,9 +195,12 @@ func (c *console) rescheduled(ctx context.Context, b *box, f filter, rows int) (
 // delayed scans the stored messages that are not yet due. It omits inbox messages that came from a
 // broker and await a retry, unless a custom dialect uses the console.sql of an earlier release.
 func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, error) {
-	state, suffix := "accepted", ""
+	state := "accepted"
+	suffix := ""
 	if b.name == "outbox" {
-		state, suffix = "pending", rowformat.RetrySuffix // outbox_open requires a suffix
+		// outbox_open requires a suffix
+		state = "pending"
+		suffix = rowformat.RetrySuffix
 	}
 	from := f.from(f.period.from)
 	return f.period.ascending(b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), true, from.at.UnixMicro(), from.seq, rows, suffix))
@@ -220,7 +223,8 @@ func retrying(state string, first ...look) look {
 func storedRetries(state string, later bool) look {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 		var possible bool
-		if f.period, possible = f.period.dueTimes(); !possible || f.later && !later {
+		f.period, possible = f.period.dueTimes()
+		if !possible || (f.later && !later) {
 			return nil, place{}, nil
 		}
 		found, end, err := open(state, later)(c, ctx, b, f, rows)
@@ -275,7 +279,7 @@ func (c *console) walk(ctx context.Context, b *box, t tab, f filter, s *searcher
 			return err
 		}
 		found = slices.DeleteFunc(found, func(r row) bool {
-			return r.Copied() && t.State != anyState || f.Group != "" && !fingerprint.Matches(f.Group, r.LastError)
+			return (r.Copied() && t.State != anyState) || (f.Group != "" && !fingerprint.Matches(f.Group, r.LastError))
 		})
 		if found, end, err = s.narrow(ctx, found, end); err != nil {
 			return err
@@ -297,7 +301,8 @@ type page struct {
 }
 
 func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
-	began, steps := time.Now(), 0
+	began := time.Now()
+	steps := 0
 	// The retrying and scheduled lists must read and skip rows in other states, even without a
 	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
 	brief := (t.State == "retrying" || t.State == "scheduled") && !f.Narrow() && f.after == (place{})
@@ -315,7 +320,7 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 			p.Next, p.Reached = end.String(), t.reached(end)
 		}
 		steps++
-		return s != nil || time.Since(began) < lookTime && (!brief || steps < briefSteps), nil
+		return s != nil || (time.Since(began) < lookTime && (!brief || steps < briefSteps)), nil
 	})
 	p.Reordered = wholeWordsFirst(p.Rows)
 	return p, err
@@ -329,7 +334,8 @@ func merged(rows []row) (unique []row) {
 	for _, r := range rows {
 		key := [2]string{cmp.Or(r.Consumer(), r.Topic), r.MessageID}
 		if i, seen := index[key]; !seen {
-			index[key], unique = len(unique), append(unique, r)
+			index[key] = len(unique)
+			unique = append(unique, r)
 		} else if unique[i].Seq == 0 {
 			unique[i].Seq, unique[i].Until = r.Seq, r.due()
 		}

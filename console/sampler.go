@@ -76,7 +76,8 @@ func (s *sampler) now(ctx context.Context, maxAge time.Duration) (sample, error)
 func (s *sampler) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last.at, s.last.grouped = time.Time{}, time.Time{}
+	s.last.at = time.Time{}
+	s.last.grouped = time.Time{}
 	s.last.failures = failures{} // their error texts may have been erased
 	s.spoilt++
 }
@@ -102,7 +103,8 @@ func (s *sampler) grouped(ctx context.Context, maxAge time.Duration) (failures, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.spoilt == changes {
-		s.last.failures, s.last.grouped = found, time.Now()
+		s.last.failures = found
+		s.last.grouped = time.Now()
 	}
 	return found, nil
 }
@@ -123,7 +125,8 @@ func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		s.last.at, s.last.standings = time.Now(), standings
+		s.last.at = time.Now()
+		s.last.standings = standings
 		s.remember()
 	}
 	now := s.last.copy()

@@ -99,7 +99,8 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 			matches = append(matches, rows[read])
 		}
 		s.bytes += len(m.Payload) + len(m.Metadata)
-		if read++; read < len(rows) && s.mustStop() {
+		read++
+		if read < len(rows) && s.mustStop() {
 			end = rows[read-1].place()
 			break
 		}

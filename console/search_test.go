@@ -117,9 +117,11 @@ func TestE13_ActionsChangeExactlyTheMatches(t *testing.T) {
 				defer time.Sleep(2 * time.Hour) // until the sampler stops
 				var want []string
 				for i := range 30 {
-					id, payload := fmt.Sprintf("m%02d", i), "other"
+					id := fmt.Sprintf("m%02d", i)
+					payload := "other"
 					if i < 6 || i == 14 {
-						want, payload = append(want, id), "100% 'secret'"
+						want = append(want, id)
+						payload = "100% 'secret'"
 					}
 					if c.state == "dead" {
 						b.die(t, "billing", id, "no rate")
@@ -201,7 +203,8 @@ func TestE13_HiddenContentDoesNotMatch(t *testing.T) {
 
 	queue := rowformat.RetryQueue("billing")
 	b.postpone(t, "with-header", time.Hour)
-	msg, origin := message.NewMessage("with-header", nil), rowformat.Origin{Broker: true, Edited: true}
+	msg := message.NewMessage("with-header", nil)
+	origin := rowformat.Origin{Broker: true, Edited: true}
 	_, err = b.db.Exec("UPDATE inbox_stored SET metadata = ? WHERE consumer = ?", rowformat.Encode(queue, msg.UUID, msg, origin), queue)
 	require.NoError(t, err)
 	header := rowformat.EncodeMap(queue, msg.UUID, msg, origin)

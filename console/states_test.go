@@ -33,7 +33,8 @@ func onOldDialect(t *testing.T) *bench {
 	d.SQL = os.DirFS("../dialect/testdata/20a0752/sqlite")
 	work := uow.New(uow.SQL(b.db), d)
 	b.inbox, b.outbox = inboxstore.New(work), outboxstore.New(work)
-	b.cfg.Inbox, b.cfg.Outbox = b.inbox, b.outbox
+	b.cfg.Inbox = b.inbox
+	b.cfg.Outbox = b.outbox
 	b.serve(t)
 	return b
 }

@@ -39,19 +39,22 @@ func (r report) summary() []summary.Item {
 	details := map[summary.Kind]string{summary.TimingOut: timeoutRemedy, summary.PublishFailing: msgstate.DisplayError(r.unpublished().cause)}
 	details[summary.LongRunning] = r.routers.overruns.describe(r.rows)
 	add := func(kind summary.Kind, affected func(consumerRow) bool, describe func(totals) string) {
-		item, sum := summary.Item{Kind: kind}, totals{}
+		item := summary.Item{Kind: kind}
+		sum := totals{}
 		for _, row := range r.rows {
 			if !affected(row) {
 				continue
 			}
-			if sum.add(row); row.Consumer == "" {
+			sum.add(row)
+			if row.Consumer == "" {
 				item.Outbox = true
 			} else {
 				item.Consumers = append(item.Consumers, row.Consumer)
 			}
 		}
 		if sum.rows.N > 0 {
-			item.Text, item.Detail = describe(sum), details[kind]
+			item.Text = describe(sum)
+			item.Detail = details[kind]
 			items = append(items, item)
 		}
 	}
@@ -113,7 +116,7 @@ func (r report) omission() string {
 		return "This summary is incomplete, because a query failed or timed out"
 	case r.pausedConsumers.Missing || r.pausedTopics.Missing:
 		return "Pauses unknown: they need migration 3 and privileges on its tables"
-	case sum.dead.N == 0 && r.failures.in.MoreDead || sum.retrying.N == 0 && r.failures.in.MoreFailing:
+	case (sum.dead.N == 0 && r.failures.in.MoreDead) || (sum.retrying.N == 0 && r.failures.in.MoreFailing):
 		return "This summary is incomplete, because there are too many failed messages to count"
 	case r.routers.noReports:
 		return "Publish errors and timeouts unknown: they need migration 8 and privileges on its tables"
@@ -132,7 +135,8 @@ type totals struct {
 }
 
 func (t *totals) add(row consumerRow) {
-	if t.rows.N++; t.rows.N == 1 || row.Process.Age < t.heartbeat {
+	t.rows.N++
+	if t.rows.N == 1 || row.Process.Age < t.heartbeat {
 		t.heartbeat = row.Process.Age
 	}
 	t.dead, t.retrying, t.oldest = t.dead.plus(row.Dead), t.retrying.plus(row.Failing), max(t.oldest, row.backlog)

@@ -60,7 +60,8 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 	}
 	if !time.Now().Before(c.expires) {
 		c.limited, err = c.read(ctx)
-		switch c.installed.Store(err == nil); {
+		c.installed.Store(err == nil)
+		switch {
 		case errors.Is(err, errors.ErrUnsupported):
 			c.expires = time.Now().Add(missingFor)
 		case err != nil:

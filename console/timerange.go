@@ -74,7 +74,8 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 	if m := absoluteTime.FindStringSubmatch(strings.Join(words, " ")); m != nil {
 		return parseAbsolute(m[1], m[2], m[3], m[4], m[5], m[6], m[7])
 	}
-	switch text = strings.Join(words, ""); text {
+	text = strings.Join(words, "")
+	switch text {
 	case "":
 		return at, false, nil
 	case "now":
@@ -100,7 +101,7 @@ func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at 
 		offset = strings.Replace(sign, " ", "+", 1) + hours + ":" + cmp.Or(minutes, "00")
 	}
 	// Without minutes, a number after a space may be a mistyped time instead of an offset.
-	if sign == " " && minutes == "" || zone != "" && offset != "Z" && offset != "+00:00" {
+	if (sign == " " && minutes == "") || (zone != "" && offset != "Z" && offset != "+00:00") {
 		return at, false, errTimeFormat
 	}
 	at, err = time.Parse(time.RFC3339, date+"T"+cmp.Or(clock, "00:00")+cmp.Or(seconds, ":00")+offset)

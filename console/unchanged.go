@@ -35,7 +35,7 @@ func (c *console) explain(ctx context.Context, o order, all *did, seqs []int64, 
 			return
 		}
 		i := slices.IndexFunc(before, func(r row) bool { return r.Seq == seq })
-		if result.Changed == 0 || i < 0 && !found || i >= 0 && found && sameState(before[i], after.row) {
+		if result.Changed == 0 || (i < 0 && !found) || (i >= 0 && found && sameState(before[i], after.row)) {
 			all.Unchanged = append(all.Unchanged, c.unchanged(ctx, o.box, o.action, seq, after))
 			left--
 		}
@@ -46,7 +46,8 @@ func (c *console) explain(ctx context.Context, o order, all *did, seqs []int64, 
 // message, it compares only the state.
 func sameState(before, after row) bool {
 	if before.State == failureRecord {
-		before.State, before.At = "accepted", before.due()
+		before.At = before.due()
+		before.State = "accepted"
 	}
 	return before.State == after.State && (after.State == "dead" || before.At.Equal(after.At))
 }
@@ -76,7 +77,7 @@ func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d 
 // or "running" instead.
 func (c *console) actualState(ctx context.Context, b *box, d detail) string {
 	state := d.Standing()
-	if b != c.in || state != "dead" && state != "retrying" {
+	if b != c.in || (state != "dead" && state != "retrying") {
 		return state
 	}
 	// If the lookup fails, the row's own state is still worth reporting.

@@ -54,7 +54,8 @@ func boxOf(f inbox.Finding) string {
 // sentence returns the description of a result of Store.Find, sanitized for display. It omits the
 // first word, which the page shows as a badge.
 func sentence(f inbox.Finding) string {
-	f.LastError, f.By = msgstate.DisplayError(f.LastError), editorName(f.By)
+	f.LastError = msgstate.DisplayError(f.LastError)
+	f.By = editorName(f.By)
 	return text(strings.TrimPrefix(f.String(), f.StateName()+" "))
 }
 

@@ -23,7 +23,8 @@ func TestQueriesAreNotSharedBetweenCallers(t *testing.T) {
 	require.NotEqual(t, want, load(dialect.SQLite))
 	require.Equal(t, want, load(dialect.Postgres))
 
-	custom, files := dialect.Postgres, fstest.MapFS{}
+	custom := dialect.Postgres
+	files := fstest.MapFS{}
 	custom.SQL = files
 	for _, statement := range []string{"SELECT 1", "SELECT 2"} {
 		files["inbox.sql"] = &fstest.MapFile{Data: []byte("-- name: probe\n" + statement)}

@@ -68,7 +68,7 @@ func DiskFailure(err error) bool {
 		return (code.SQLState == "53100" || code.SQLState == "58030") && !strings.Contains(err.Error(), `"/PostgreSQL.`) && !strings.Contains(err.Error(), "pgsql_tmp")
 	}
 	if code.MySQL != 0 {
-		return code.MySQL == 1021 || code.MySQL == 1114 && !temporaryTable(err)
+		return code.MySQL == 1021 || (code.MySQL == 1114 && !temporaryTable(err))
 	}
 	const ioError, full = 10, 13
 	return (code.SQLite == full || code.SQLite == ioError) && strings.Contains(code.SQLiteError.Error(), "disk")

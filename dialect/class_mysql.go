@@ -39,7 +39,7 @@ func classifyMySQL(err error) Class {
 		// The server is shutting down or has closed the connection.
 		1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 2006, 2013, 4031,
 		1290, 1792, 1836, 3168, 3169: // read-only server or failover
-		if number == 1114 && temporaryTable(err) || number == 1290 && !ReadOnlyServer(err) {
+		if (number == 1114 && temporaryTable(err)) || (number == 1290 && !ReadOnlyServer(err)) {
 			return Other
 		}
 		return Infrastructure

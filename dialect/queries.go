@@ -110,7 +110,8 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 			continue // text before the first statement
 		}
 		name, body, _ := strings.Cut(texts[0], "\n")
-		name, body = strings.TrimSpace(name), trim(body)
+		name = strings.TrimSpace(name)
+		body = trim(body)
 		if _, twice := queries[name]; twice || body == "" {
 			return nil, fmt.Errorf("dialect %s: %s: statement %q is empty or defined twice", d.Name, file, name)
 		}

@@ -11,7 +11,8 @@ import (
 )
 
 func TestD4_PurgeStatementsReplaceOnlyBuiltInOnes(t *testing.T) {
-	d, files := dialect.Postgres, fstest.MapFS{}
+	d := dialect.Postgres
+	files := fstest.MapFS{}
 	for _, name := range []string{"parts.sql", "planner.sql", "purge.sql"} {
 		text, err := fs.ReadFile(d.SQL, name)
 		require.NoError(t, err)

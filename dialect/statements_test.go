@@ -43,14 +43,16 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 		}
 	}
 	for _, d := range builtIn {
-		all, purges := statements(t, d), ""
+		all := statements(t, d)
+		purges := ""
 		for place := range all {
 			if name, found := strings.CutPrefix(place, "purge.sql: "); found {
 				purges += "-- name: " + name + "\nSELECT 1;\n"
 			}
 		}
 		for place, file := range all {
-			name, text := strings.TrimPrefix(place, file+": "), "-- name: mistyped\nSELECT 1"
+			name := strings.TrimPrefix(place, file+": ")
+			text := "-- name: mistyped\nSELECT 1"
 			for other, in := range all {
 				if in == file && other != place {
 					text += "\n-- name: " + strings.TrimPrefix(other, file+": ") + "\nSELECT 1"

@@ -94,9 +94,10 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 		}
 		if m := ending(text, "ON DUPLICATE ", onDuplicate); m != nil {
 			text = strings.TrimSuffix(text, m[0])
-			s.Stops, s.Repeats = m[1] == "STOP", m[1] == "REPEAT"
+			s.Stops = m[1] == "STOP"
+			s.Repeats = m[1] == "REPEAT"
 		}
-		s.Returns = s.Row != nil || reads.MatchString(text) && (!strings.Contains(text, "INTO") || !intoList.MatchString(text))
+		s.Returns = s.Row != nil || (reads.MatchString(text) && (!strings.Contains(text, "INTO") || !intoList.MatchString(text)))
 		if s.Returns {
 			returns++
 		}

@@ -10,7 +10,8 @@ import (
 )
 
 func mysql(files map[string]string) dialect.Dialect {
-	d, tree := dialect.MySQL, fstest.MapFS{}
+	d := dialect.MySQL
+	tree := fstest.MapFS{}
 	for name, text := range files {
 		tree[name] = &fstest.MapFile{Data: []byte(text)}
 	}

@@ -75,13 +75,13 @@ func (n Names) validate() error {
 
 // isWordByte reports whether c is an ASCII letter, a digit or an underscore.
 func isWordByte(c byte) bool {
-	return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+	return c == '_' || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
 // isSuffix reports whether s is empty, or is an underscore followed by lower-case letters and
 // underscores. Index, constraint and auxiliary table names add such a suffix to a table name.
 func isSuffix(s string) bool {
-	return s == "" || len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
+	return s == "" || (len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == "")
 }
 
 // ownTables lists the suffixes that form the name of an auxiliary table when appended to a table

@@ -37,7 +37,9 @@ func uses(t *testing.T, table string) (inserted, read string) {
 	files, err := fs.Glob(builtIn[0].SQL, "*.sql")
 	require.NoError(t, err)
 	for _, file := range files {
-		inserts, reads := map[string][]string{}, map[string][]string{} // dialects by statement
+		// dialects by statement
+		inserts := map[string][]string{}
+		reads := map[string][]string{}
 		for _, d := range builtIn {
 			queries, err := d.Queries(file)
 			require.NoError(t, err)

@@ -103,28 +103,35 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // buildMissing runs the missing statements. table is the table of the last statement that it ran.
 func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, failed error) {
 	const maxTimeouts = 3
-	fewest, backoff, timeouts := math.MaxInt, time.Second, 0
+	fewest := math.MaxInt
+	backoff := time.Second
+	timeouts := 0
 	for tries := 0; tries < 10; {
 		missing, err := missingIndexes(ctx, db, d)
 		if err != nil || len(missing) == 0 {
 			return table, err
 		}
 		if len(missing) < fewest {
-			fewest, tries, backoff, timeouts = len(missing), 0, time.Second, 0
+			fewest = len(missing)
+			tries = 0
+			backoff = time.Second
+			timeouts = 0
 		}
 		delay := time.Second
 		if !slices.ContainsFunc(missing, func(m index) bool { return m.held }) {
 			// Run one statement and check again. Another session may have started the next one, and
 			// CREATE INDEX IF NOT EXISTS builds nothing if an interrupted build left an invalid index.
 			table = missing[0].table
-			switch failed = alter(ctx, db, d, missing[0].statement, buildStatements); {
+			failed = alter(ctx, db, d, missing[0].statement, buildStatements)
+			switch {
 			case failed == nil:
 				failed = errors.New("an index is still missing; this statement had no effect: " + missing[0].statement)
 				tries++
 				continue
 			case dialect.MySQLNumber(failed) == lockWaitTimeout:
 				// Writers queue behind every attempt, so back off while a long transaction is open.
-				delay, backoff = backoff, min(2*backoff, 30*time.Second)
+				delay = backoff
+				backoff = min(2*backoff, 30*time.Second)
 			case d.Classify(failed) == dialect.Retryable || besides(failed):
 				tries++ // two builds that start together can deadlock, and the server aborts one
 			case errors.As(failed, new(timeoutError)) && timeouts < maxTimeouts:
@@ -153,7 +160,7 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 // concurrently. PostgreSQL reports this as an internal error.
 func besides(err error) bool {
 	code := introspect.CodeOf(err)
-	return code.MySQL == duplicateIndex || code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently")
+	return code.MySQL == duplicateIndex || (code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently"))
 }
 
 // buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive
@@ -185,8 +192,9 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect,
 	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, fewRows, table, fewRows+1)
 	var args []any
 	if isPostgres(d) {
-		query, args = `SELECT coalesce(sum(pg_table_size(relid)), pg_table_size($1::text::regclass)) <= $2::bigint
-			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`, []any{table, smallTable}
+		query = `SELECT coalesce(sum(pg_table_size(relid)), pg_table_size($1::text::regclass)) <= $2::bigint
+			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`
+		args = []any{table, smallTable}
 		statements = append([]string{`LOCK TABLE ` + table + ` IN SHARE MODE NOWAIT`}, statements...)
 	}
 	var small bool
@@ -311,7 +319,7 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 // indexes for [BuildIndexes] to build. indexes comes from [indexRows].
 func rows(ctx context.Context, db session, d dialect.Dialect, statement, indexes string, each func(scan func(...any) error) error) error {
 	queries, err := d.Queries("database.sql")
-	if errors.Is(err, fs.ErrNotExist) || err == nil && queries[statement] == "" {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && queries[statement] == "") {
 		return nil
 	}
 	if err != nil {

@@ -76,7 +76,8 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 	for _, names := range []dialect.Names{{}, {Schema: "app", Inbox: "taken"}} {
 		t.Run(names.Schema, func(t *testing.T) {
 			dsn := servicetest.PostgresDSN(t)
-			db, another := open(t, "postgres", dsn, 1), open(t, "postgres", dsn, 2)
+			db := open(t, "postgres", dsn, 1)
+			another := open(t, "postgres", dsn, 2)
 			execute(t, db, `CREATE SCHEMA app`)
 			d := dialect.Postgres.WithNames(names)
 			require.NoError(t, migrate.Up(t.Context(), db, first(t, d)))
@@ -267,7 +268,8 @@ func TestD3_IndexesOfAPartitionedInbox(t *testing.T) {
 // A snapshot can still contain an index that another session has dropped. The open transaction forces that.
 func TestD3_IndexThatWasJustDroppedIsNotDroppedAgain(t *testing.T) {
 	dsn := servicetest.PostgresDSN(t)
-	db, other := open(t, "postgres", dsn, 1), open(t, "postgres", dsn, 1)
+	db := open(t, "postgres", dsn, 1)
+	other := open(t, "postgres", dsn, 1)
 	require.NoError(t, migrate.Up(t.Context(), other, dialect.Postgres))
 	execute(t, other, `UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'inbox_messages_handled'::regclass`)
 	execute(t, db, `BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1`)
@@ -286,7 +288,8 @@ func TestD3_IndexesByManyAtOnce(t *testing.T) {
 	execute(t, db, `INSERT INTO inbox_messages (consumer, message_id) SELECT 'billing', n FROM generate_series(1, 20000) AS n`)
 	var all sync.WaitGroup
 	for n := range 6 {
-		step, pool := migrate.Up, open(t, "postgres", dsn, 1)
+		step := migrate.Up
+		pool := open(t, "postgres", dsn, 1)
 		if n%2 == 1 {
 			step = migrate.BuildIndexes
 		}

@@ -166,7 +166,7 @@ func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) e
 func completes(ctx context.Context, db *sql.DB, d dialect.Dialect, build index) bool {
 	for running := true; running; {
 		err := db.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.PROCESSLIST WHERE CAST(INFO AS BINARY) = CAST(? AS BINARY)`, build.statement).Scan(&running)
-		if err != nil || running && !timeutil.Sleep(ctx, time.Second) {
+		if err != nil || (running && !timeutil.Sleep(ctx, time.Second)) {
 			return false
 		}
 	}

@@ -38,7 +38,8 @@ func TestD3_ReleaseBeforeOnNewerTables(t *testing.T) {
 		driver, dsn := d.locate(t)
 		db := open(t, driver, dsn, 1)
 		work := uow.New(uow.SQL(db), d.dialect)
-		in, out := inboxstore.New(work), outboxstore.New(work)
+		in := inboxstore.New(work)
+		out := outboxstore.New(work)
 
 		newer := next(t, d.dialect, "00098_compatible.sql", `ALTER TABLE inbox_messages ADD COLUMN added integer; UPDATE inbox_schema SET version = 98;`)
 		require.NoError(t, migrate.Up(t.Context(), db, newer))

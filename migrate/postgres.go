@@ -129,7 +129,8 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 		if first < 0 {
 			return false
 		}
-		switch remains = strings.HasPrefix(missing[first].statement, "DROP"); {
+		remains = strings.HasPrefix(missing[first].statement, "DROP")
+		switch {
 		case missing[first].held: // the server is still canceling this build, or is running another
 		case !remains:
 			return false

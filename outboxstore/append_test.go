@@ -61,7 +61,10 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 	before[statements["find"]] = `DELETE FROM outbox_messages WHERE message_id = 'a'`
 	results, err := outbox.AppendOwn(t.Context(), envelope("a", "new"), envelope("b", "new"), envelope("c", "new"), envelope("a", "newer"))
 	require.NoError(t, err)
-	a, b, c, again := results[0], results[1], results[2], results[3]
+	a := results[0]
+	b := results[1]
+	c := results[2]
+	again := results[3]
 	require.Equal(t, []outboxstore.Outcome{outboxstore.Enqueued, outboxstore.AlreadyEnqueued, outboxstore.Enqueued, outboxstore.AlreadyEnqueued},
 		[]outboxstore.Outcome{a.Outcome, b.Outcome, c.Outcome, again.Outcome})
 	require.Greater(t, a.Seq, c.Seq, "it came in by the second try")

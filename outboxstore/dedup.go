@@ -73,7 +73,8 @@ type Result struct {
 
 // applyMark adjusts the result for a duplicate of a canceled or erased message.
 func (r *Result) applyMark(m mark) {
-	r.mark, r.Conflict = m, m.canceled || r.Conflict && !m.erased
+	r.mark = m
+	r.Conflict = m.canceled || (r.Conflict && !m.erased)
 }
 
 // Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of
@@ -211,7 +212,8 @@ func newBatch(envelopes []Envelope, byTopic bool) *batch {
 		b.firsts = []int{0}
 		return b
 	}
-	b.slots, b.earlier = make(map[identity]int, len(envelopes)), map[int]int{}
+	b.slots = make(map[identity]int, len(envelopes))
+	b.earlier = map[int]int{}
 slots:
 	for i := range envelopes {
 		ids := b.identities(i)
@@ -304,12 +306,14 @@ const (
 
 // splitChunks splits rows into chunks, one per statement, and sets each row's Place within its chunk.
 func splitChunks(rows []wireRow) (chunks [][]wireRow) {
-	from, size := 0, 0
+	from := 0
+	size := 0
 	for i := range rows {
 		bytes := len(rows[i].payload) + len(rows[i].Metadata)
-		if i-from == chunkRows || i > from && size+bytes > chunkBytes {
+		if i-from == chunkRows || (i > from && size+bytes > chunkBytes) {
 			chunks = append(chunks, rows[from:i])
-			from, size = i, 0
+			from = i
+			size = 0
 		}
 		rows[i].Place = i - from
 		size += bytes

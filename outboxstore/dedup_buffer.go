@@ -166,8 +166,12 @@ func (o *sharedOutput) Full() bool {
 // Flush implements [output.Buffer].
 func (o *sharedOutput) Flush() error {
 	o.mu.Lock()
-	envelopes, marker, err := o.envelopes, o.marker, o.err
-	o.envelopes, o.bytes, o.marker = nil, 0, 0
+	envelopes := o.envelopes
+	marker := o.marker
+	err := o.err
+	o.envelopes = nil
+	o.bytes = 0
+	o.marker = 0
 	o.mu.Unlock()
 	if err != nil {
 		return err

@@ -11,7 +11,8 @@ import (
 )
 
 func Example() {
-	ctx, brokerPublisher := context.Background(), printer{}
+	ctx := context.Background()
+	brokerPublisher := printer{}
 
 	work := uow.NewMemory()               // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.NewMemory(work) // with a database: outboxstore.New(work)

@@ -107,7 +107,8 @@ func (e *Envelope) identities(topic string) []identity {
 // deadlocks between concurrent calls that append the same messages. A row with an idempotency key
 // is sorted by that key, because its duplicates usually have different IDs.
 func compare(a, b []identity) int {
-	x, y := a[len(a)-1], b[len(b)-1]
+	x := a[len(a)-1]
+	y := b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.scope, y.scope), cmp.Compare(x.value, y.value))
 }
 
@@ -133,7 +134,8 @@ func SetOrderingKey(msg *message.Message, key string) {
 // select.
 func SetIdempotencyKey(msg *message.Message, tenant, key string) {
 	e := FromMessage("", msg)
-	e.Tenant, e.IdempotencyKey = tenant, key
+	e.Tenant = tenant
+	e.IdempotencyKey = key
 	SetDetails(msg, e)
 }
 
@@ -153,13 +155,15 @@ func SetDueAt(msg *message.Message, at time.Time) {
 // carries the envelope in its context, as does a message that the inbox delivers.
 func FromMessage(topic string, msg *message.Message) Envelope {
 	e, _ := delivery.OptionsOf(msg).Envelope.(Envelope)
-	e.Topic, e.Message = topic, msg
+	e.Topic = topic
+	e.Message = msg
 	return e
 }
 
 // options returns the fields of e that can be attached to a message.
 func (e Envelope) options(keyInherited bool) delivery.Options {
-	e.Topic, e.Message = "", nil
+	e.Topic = ""
+	e.Message = nil
 	return delivery.Options{Envelope: e, KeyInherited: keyInherited}
 }
 

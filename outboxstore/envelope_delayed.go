@@ -31,7 +31,8 @@ func withDelays(ctx context.Context, envelopes []Envelope) []Envelope {
 			continue
 		}
 		if !cloned {
-			envelopes, cloned = slices.Clone(envelopes), true
+			envelopes = slices.Clone(envelopes)
+			cloned = true
 		}
 		envelopes[i] = e
 	}
@@ -39,7 +40,7 @@ func withDelays(ctx context.Context, envelopes []Envelope) []Envelope {
 }
 
 func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
-	if e.Message == nil || !e.DueAt.IsZero() && !e.inheritsDueAt() {
+	if e.Message == nil || (!e.DueAt.IsZero() && !e.inheritsDueAt()) {
 		return e, false
 	}
 	d, ok := output.Delay(e.Message.Context())
@@ -48,14 +49,16 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 	}
 	// As in delay.NewPublisher, the metadata takes precedence over the context.
 	if !d.IsZero() && e.Message.Metadata[delayedFor] == "" {
-		e, changed = e.copySharingPayload(), true
+		e = e.copySharingPayload()
+		changed = true
 		delay.Message(e.Message, d)
 	}
 	if e.DueAt.IsZero() {
 		return e, changed
 	}
 	if _, valid := parseDelay(e.Message); !valid || !delayed(e.Message).IsZero() { // validation rejects an invalid delay
-		e.DueAt, changed = time.Time{}, true
+		e.DueAt = time.Time{}
+		changed = true
 	}
 	return e, changed
 }

@@ -21,8 +21,10 @@ func withOptions(due time.Time) *message.Message {
 }
 
 func TestOptionsSurviveSetContext(t *testing.T) {
-	work, due := uow.NewMemory(), time.Now().Add(time.Hour)
-	outbox, msg := outboxstore.NewMemory(work), withOptions(due)
+	work := uow.NewMemory()
+	due := time.Now().Add(time.Hour)
+	outbox := outboxstore.NewMemory(work)
+	msg := withOptions(due)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		msg.SetContext(ctx)
 		return outbox.Publisher().Publish("timeouts", msg)
@@ -61,7 +63,8 @@ func (r relay) Publish(topic string, messages ...*message.Message) error {
 
 func TestForwardedMessageDoesNotKeepOptionsInANewContext(t *testing.T) {
 	work := uow.NewMemory()
-	first, second := outboxstore.NewMemory(work), outboxstore.NewMemory(work)
+	first := outboxstore.NewMemory(work)
+	second := outboxstore.NewMemory(work)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		return first.Stage(ctx, "timeouts", withOptions(time.Now().Add(-time.Hour)))
 	}))

@@ -32,7 +32,8 @@ func joinPayloads(rows []wireRow) []byte {
 // encodes the payloads directly into the result, because json.Marshal would copy them several times.
 func encodeHexList(rows []wireRow) (string, error) {
 	const field, end = `,"payload":"`, `"}`
-	objects, size := make([][]byte, len(rows)), len("[]")
+	objects := make([][]byte, len(rows))
+	size := len("[]")
 	for i := range rows {
 		object, err := json.Marshal(&rows[i])
 		if err != nil {

@@ -21,7 +21,8 @@ func withTenants(ctx context.Context, envelopes []Envelope) []Envelope {
 			continue
 		}
 		if !cloned {
-			envelopes, cloned = slices.Clone(envelopes), true
+			envelopes = slices.Clone(envelopes)
+			cloned = true
 		}
 		envelopes[i].Tenant = tenant
 	}

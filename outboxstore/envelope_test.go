@@ -30,7 +30,8 @@ func TestC2_NewMessageSharesNothing(t *testing.T) {
 // Each setter preserves the fields that other setters have set. The older With functions behave the same.
 func TestDetailsAddUp(t *testing.T) {
 	at := time.Unix(1, 0).UTC()
-	now, before := message.NewMessage("now", nil), message.NewMessage("before", nil)
+	now := message.NewMessage("now", nil)
+	before := message.NewMessage("before", nil)
 	outboxstore.SetDetails(now, outboxstore.Envelope{Source: "shop"})
 	outboxstore.SetOrderingKey(now, "customer 7")
 	outboxstore.SetIdempotencyKey(now, "tenant", "order 1")

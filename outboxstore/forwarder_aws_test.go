@@ -23,7 +23,8 @@ func TestUnreadableAWSPublisherIsLoggedAndChecked(t *testing.T) {
 		"TextMarshaler is unknown":          &sns.Publisher{},
 		"GenerateSendMessageInput has type": &amazonsqs.Publisher{},
 	} {
-		work, log := uow.NewMemory(), testlog.New()
+		work := uow.NewMemory()
+		log := testlog.New()
 		store := outboxstore.NewMemory(work)
 		f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Logger: log, MaxRejections: 1})
 		require.NoError(t, err)

@@ -31,7 +31,8 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				store, gate := outboxstore.NewMemory(uow.NewMemory()), make(chan struct{})
+				store := outboxstore.NewMemory(uow.NewMemory())
+				gate := make(chan struct{})
 				publisher := &fake.Publisher{Before: func(msg *message.Message) error {
 					if len(msg.Payload) > 0 {
 						<-gate

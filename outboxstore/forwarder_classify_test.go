@@ -48,7 +48,8 @@ func TestC6_Classify(t *testing.T) {
 		for _, method := range []string{"Publish", "PublishEach"} {
 			t.Run(name+"/"+method, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					o, log := newPartialOutage(t, c.err), testlog.New()
+					o := newPartialOutage(t, c.err)
+					log := testlog.New()
 					if method == "PublishEach" {
 						o.publisher = eachPublisher{o}
 					}
@@ -92,7 +93,8 @@ func TestC10_ClassifyIsSkippedForAnInterruptedPublish(t *testing.T) {
 }
 
 func TestC7_PublisherReadsTheOrderingKey(t *testing.T) {
-	o, keys := newPartialOutage(t, nil), map[string]string{}
+	o := newPartialOutage(t, nil)
+	keys := map[string]string{}
 	o.add("orders", "order-1", "keyed")
 	o.add("orders", "", "unkeyed")
 	forwarder, err := outboxstore.NewForwarder(o.store, fake.PublisherFunc(func(topic string, messages ...*message.Message) error {
@@ -107,7 +109,8 @@ func TestC7_PublisherReadsTheOrderingKey(t *testing.T) {
 
 func TestC12_DeadCounterIncludesPanics(t *testing.T) {
 	for limit, want := range map[int]int64{1: 1, 2: 0} {
-		o, reader := newPartialOutage(t, nil), sdkmetric.NewManualReader()
+		o := newPartialOutage(t, nil)
+		reader := sdkmetric.NewManualReader()
 		o.addBad(1)
 		forwarder, err := outboxstore.NewForwarder(o.store, fake.PublisherFunc(func(string, ...*message.Message) error { panic("bug") }),
 			outboxstore.ForwarderConfig{MaxRejections: limit, MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))})

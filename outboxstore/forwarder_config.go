@@ -170,7 +170,8 @@ type retryPolicy struct {
 func (c ForwarderConfig) rejectedPolicy(unclassified int) retryPolicy {
 	p := retryPolicy{low: c.MinRetry, high: c.MaxRetry, limit: c.MaxRejections}
 	if p.limit == 0 {
-		p.limit, p.exempt = defaultMaxRejections+unclassified, unclassified
+		p.limit = defaultMaxRejections + unclassified
+		p.exempt = unclassified
 	}
 	return p
 }

@@ -26,7 +26,8 @@ func (p *keepingPublisher) Publish(_ string, messages ...*message.Message) error
 func (*keepingPublisher) Close() error { return nil }
 
 func TestPublishedMessageKeepsItsContextWithAnySource(t *testing.T) {
-	store, publisher := outboxstore.NewMemory(uow.NewMemory()), &keepingPublisher{}
+	store := outboxstore.NewMemory(uow.NewMemory())
+	publisher := &keepingPublisher{}
 	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", OrderingKey: "key", Message: message.NewMessage("1", nil)})
 	require.NoError(t, err)
 	forwarder, err := outboxstore.NewForwarder(lookalikeSource{store}, publisher, outboxstore.ForwarderConfig{})

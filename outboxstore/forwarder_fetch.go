@@ -21,7 +21,8 @@ import (
 // fetch claims rows and queues them for the workers until ctx is canceled.
 func (r *run) fetch(ctx context.Context) {
 	cfg := r.f.cfg
-	idle, maxRows := 0, cfg.Batch
+	idle := 0
+	maxRows := cfg.Batch
 	if r.polled {
 		idle = quickPolls // the shared poll covers the startup
 	}
@@ -53,7 +54,8 @@ func (r *run) fetch(ctx context.Context) {
 			// The claim reached its byte limit, so ask for fewer rows next time. Requesting rows
 			// that do not fit is costly: the database locks each of them, and MySQL also reads its
 			// payload to measure it.
-			full, maxRows = true, 2*len(items)
+			full = true
+			maxRows = 2 * len(items)
 		}
 		if len(items) > 0 {
 			idle = 0
@@ -129,7 +131,8 @@ func (r *run) atByteLimit() bool {
 
 func sizes(items iter.Seq[*item]) (total, largest int64) {
 	for it := range items {
-		total, largest = total+it.bytes, max(largest, it.bytes)
+		total = total + it.bytes
+		largest = max(largest, it.bytes)
 	}
 	return total, largest
 }
@@ -236,13 +239,15 @@ func (s *session) joinPeers() (leave func()) {
 	p := peersByStore.m[store]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.peers, p.wakes = p, append(p.wakes, s.claimNow)
+	s.peers = p
+	p.wakes = append(p.wakes, s.claimNow)
 	return func() {
 		peersByStore.Lock()
 		defer peersByStore.Unlock()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.wakes = slices.DeleteFunc(p.wakes, func(w wake) bool { return w == s.claimNow }); len(p.wakes) == 0 {
+		p.wakes = slices.DeleteFunc(p.wakes, func(w wake) bool { return w == s.claimNow })
+		if len(p.wakes) == 0 {
 			delete(peersByStore.m, store)
 		}
 	}

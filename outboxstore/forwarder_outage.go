@@ -32,7 +32,8 @@ func (s *session) deferLane(lane []*item) bool {
 	if healthy || !lane[0].isQueued() {
 		return false
 	}
-	row, now := lane[0].outageRow(), time.Now()
+	row := lane[0].outageRow()
+	now := time.Now()
 	deferred := s.f.breakers.IsOpen(row.Topic, now)
 	var delay time.Duration
 	if deferred {

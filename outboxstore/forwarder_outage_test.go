@@ -96,7 +96,8 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 // The logged count includes the current rejection, so it matches the row that the CLI shows.
 func TestC5_LogCountsTheRefusal(t *testing.T) {
 	work := uow.NewMemory()
-	source, log := outboxstore.NewMemory(work), testlog.New()
+	source := outboxstore.NewMemory(work)
+	log := testlog.New()
 	publisher := fake.PublisherFunc(func(string, ...*message.Message) error { return outboxstore.Rejected(errors.New("no")) })
 	forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{MaxRejections: 1, Logger: log})
 	require.NoError(t, err)
@@ -182,7 +183,8 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 // The short pauses between untried messages are not steps of the outage backoff.
 func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work, recovery := uow.NewMemory(), time.Now().Add(15*time.Second)
+		work := uow.NewMemory()
+		recovery := time.Now().Add(15 * time.Second)
 		source := outboxstore.NewMemory(work)
 		var published atomic.Int32
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error {

@@ -50,7 +50,8 @@ func (o *partialOutage) Publish(_ string, messages ...*message.Message) error {
 	err := o.err
 	switch {
 	case !strings.HasPrefix(id, "bad"):
-		err, o.slowest = nil, max(o.slowest, time.Since(o.waiting[id]))
+		err = nil
+		o.slowest = max(o.slowest, time.Since(o.waiting[id]))
 		delete(o.waiting, id)
 	case err == nil:
 		o.bad = append(o.bad, id)
@@ -168,7 +169,8 @@ func TestC6_LimitDependsOnTheErrorClass(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				o, began := newPartialOutage(t, c.err), time.Now()
+				o := newPartialOutage(t, c.err)
+				began := time.Now()
 				// The healthy messages are claimed together with each retry, so every failure counts.
 				forwarder, err := outboxstore.NewForwarder(o.store, o, c.cfg)
 				require.NoError(t, err)

@@ -178,7 +178,8 @@ type failureStreak int
 func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
 	high := min(maxDatabaseBackoff, f.cfg.MaxPause)
 	backoff = outage.Backoff(min(time.Second, high), high, int(*t))
-	if *t++; *t <= 5 || *t%6 == 0 {
+	*t++
+	if *t <= 5 || *t%6 == 0 {
 		f.logError(line, truncateError(err), watermill.LogFields{"failures": int(*t), "pause": backoff.String()})
 	}
 	return backoff

@@ -165,7 +165,8 @@ func (s *session) start(it *item) bool {
 	if !it.isQueued() || time.Now().After(it.until) {
 		return false
 	}
-	it.started, it.tried = time.Now(), true
+	it.started = time.Now()
+	it.tried = true
 	return true
 }
 
@@ -177,7 +178,8 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	defer s.mu.Unlock()
 	defer s.changed.signal()
 	s.f.measure(it, err)
-	started, now := it.started, time.Now()
+	started := it.started
+	now := time.Now()
 	s.adjustWorkers(now.Sub(started), err)
 	it.started = time.Time{}
 	switch {

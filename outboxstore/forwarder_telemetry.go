@@ -91,7 +91,8 @@ func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
 // measure records the duration of a publish call. After a successful call, it also records the lag
 // since the message became due.
 func (f *Forwarder) measure(it *item, err error) {
-	ctx, of := context.Background(), f.subject.of(it.claimed)
+	ctx := context.Background()
+	of := f.subject.of(it.claimed)
 	if !f.metrics.Timed(ctx) {
 		return
 	}

@@ -119,7 +119,8 @@ func (p *pausedTopics) use(store pauses.Source) { p.cache.CompareAndSwap(nil, pa
 
 // cached returns the last state, and whether it can be used without a query.
 func (p *pausedTopics) cached() (state *pauseState, usable bool) {
-	if state = p.last.Load(); state.snapshot == nil {
+	state = p.last.Load()
+	if state.snapshot == nil {
 		return state, p.cache.Load() == nil
 	}
 	return state, state.snapshot.Usable()
@@ -136,7 +137,9 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	before, snapshot := p.last.Load(), cache.Last() // read under the lock, so that no state replaces a newer one
+	// read under the lock, so that no state replaces a newer one
+	before := p.last.Load()
+	snapshot := cache.Last()
 	if snapshot == before.snapshot {
 		return before, nil
 	}
@@ -258,7 +261,8 @@ func (s *session) unclaim(match func(*item) bool) {
 	}
 	for seq, it := range s.held {
 		if it.isQueued() && (match(it) || seq > from(it)) {
-			it.done, it.unclaimed = true, true
+			it.done = true
+			it.unclaimed = true
 			s.out.unclaim = append(s.out.unclaim, Release{Lease: it.claimed.Lease})
 			s.changed.signal()
 		}

@@ -44,7 +44,9 @@ func (s filterless) Claim(_ context.Context, request outboxstore.ClaimRequest) (
 
 func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, log, published := outboxstore.NewMemory(uow.NewMemory()), testlog.New(), make(fake.Sink, 10)
+		store := outboxstore.NewMemory(uow.NewMemory())
+		log := testlog.New()
+		published := make(fake.Sink, 10)
 		_, err := store.AppendOwn(t.Context(),
 			outboxstore.Envelope{Topic: "theirs", OrderingKey: "k", Message: message.NewMessage("excluded", nil)},
 			outboxstore.Envelope{Topic: "ours", OrderingKey: "k", Message: message.NewMessage("blocked", nil)},
@@ -73,7 +75,8 @@ func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 
 func TestC9_CommitWakesEveryForwarderOfAWrappedStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, published := outboxstore.NewMemory(uow.NewMemory()), make(fake.Sink, 10)
+		store := outboxstore.NewMemory(uow.NewMemory())
+		published := make(fake.Sink, 10)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()

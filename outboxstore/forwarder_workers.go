@@ -96,7 +96,8 @@ func (r *run) begin() {
 func (r *run) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.active--; r.active == 0 {
+	r.active--
+	if r.active == 0 {
 		r.quiet.signal()
 		if r.queued == 0 {
 			r.resolveSuspectsLocked()
@@ -116,9 +117,11 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 	type kind struct{ ordering, topic string }
 	growing := map[kind]int{} // index of the entry that is currently being filled
 	for _, it := range items {
-		k, most := kind{ordering: it.claimed.Envelope.OrderingKey}, len(items)
+		k := kind{ordering: it.claimed.Envelope.OrderingKey}
+		most := len(items)
 		if k.ordering == "" {
-			k.topic, most = it.claimed.Envelope.Topic, 1
+			k.topic = it.claimed.Envelope.Topic
+			most = 1
 			if r.canGroup(it) {
 				most = groupSize
 			}
@@ -204,9 +207,15 @@ func (s *session) workerLimit() int {
 // number of added workers, and slows all later growth. The caller must hold s.mu.
 func (s *session) adjustWorkers(took time.Duration, err error) {
 	if err != nil || took > s.f.cfg.PublishTimeout/slowCallDivisor {
-		s.addedWorkers, s.backedOff, s.successes = s.addedWorkers/2, true, 0
-	} else if s.successes++; !s.backedOff || s.successes == successesPerWorker {
-		s.addedWorkers, s.successes = min(s.addedWorkers+1, s.f.optionalWorkers), 0
+		s.addedWorkers = s.addedWorkers / 2
+		s.backedOff = true
+		s.successes = 0
+	} else {
+		s.successes++
+		if !s.backedOff || s.successes == successesPerWorker {
+			s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
+			s.successes = 0
+		}
 	}
 }
 

@@ -36,7 +36,8 @@ func (g *gauged) Publish(_ string, messages ...*message.Message) error {
 	err := g.call(messages[0])
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.calls--; err == nil {
+	g.calls--
+	if err == nil {
 		g.published++
 	} else {
 		g.failed++
@@ -48,8 +49,12 @@ func (g *gauged) Publish(_ string, messages ...*message.Message) error {
 func (g *gauged) take() (peak, published, failed int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	peak, published, failed = g.peak, g.published, g.failed
-	g.peak, g.published, g.failed = 0, 0, 0
+	peak = g.peak
+	published = g.published
+	failed = g.failed
+	g.peak = 0
+	g.published = 0
+	g.failed = 0
 	return peak, published, failed
 }
 

@@ -53,7 +53,7 @@ func (r *run) writeOutcomes(ctx context.Context) {
 func (r *run) shouldLinger() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.stopping && len(r.out.complete) < r.f.refill.minWrite && (r.active > 0 || r.f.sqlOutbox && r.delaysNothing())
+	return !r.stopping && len(r.out.complete) < r.f.refill.minWrite && (r.active > 0 || (r.f.sqlOutbox && r.delaysNothing()))
 }
 
 // delaysNothing reports whether all leased rows are published and keep no other row from
@@ -77,7 +77,8 @@ func (r *run) renewLeases(ctx context.Context) {
 	wait := cfg.Lease / 4
 	var failures failureStreak
 	for {
-		if timeutil.Sleep(ctx, wait); ctx.Err() != nil {
+		timeutil.Sleep(ctx, wait)
+		if ctx.Err() != nil {
 			return
 		}
 		r.resolveOverdueSuspects()
@@ -163,13 +164,15 @@ func (s *session) flush(ctx context.Context) error {
 func (s *session) firstOf(leases []Lease) (due, seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	due, seq = math.MaxInt64, math.MaxInt64
+	due = math.MaxInt64
+	seq = math.MaxInt64
 	for _, l := range leases {
 		it := s.held[l.Seq]
 		if it == nil {
 			return 0, 0
 		}
-		due, seq = min(due, max(0, it.claimed.Envelope.DueAt.UnixMicro())), min(seq, l.Seq)
+		due = min(due, max(0, it.claimed.Envelope.DueAt.UnixMicro()))
+		seq = min(seq, l.Seq)
 	}
 	return due, seq
 }

@@ -267,7 +267,7 @@ func (m *Memory) end(tx *memoryTx, committed bool) {
 	}
 	m.mu.Unlock()
 	close(tx.ended)
-	if committed && len(tx.rows) > 0 || len(tx.held) > len(tx.rows) {
+	if (committed && len(tx.rows) > 0) || len(tx.held) > len(tx.rows) {
 		m.wake.signal()
 	}
 }

@@ -94,11 +94,13 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	lock, now := row.lock, time.Now()
+	lock := row.lock
+	now := time.Now()
 	if !committed {
 		lock.amendments = slices.DeleteFunc(lock.amendments, func(other *amendment) bool { return other == a })
 	}
-	if lock.open--; lock.open > 0 {
+	lock.open--
+	if lock.open > 0 {
 		return
 	}
 	for _, a := range lock.amendments {

@@ -26,20 +26,25 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, receipt := time.Now(), rand.Text()
+	now := time.Now()
+	receipt := rand.Text()
 	due := m.due(now, request.PerKey, opts.Limits, filter)
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64
 	for i, row := range due {
-		row.state, row.owner, row.receipt, row.until = Leased, request.Owner, receipt, now.Add(request.Lease)
+		row.state = Leased
+		row.owner = request.Owner
+		row.receipt = receipt
+		row.until = now.Add(request.Lease)
 		row.attempt++
 		claimed[i] = Claimed{
 			Lease: Lease{Seq: row.seq, Receipt: receipt}, Envelope: row.envelope.copy(),
 			Attempt: row.attempt, Rejections: row.rejections, Until: row.until, unclassified: row.unclassified,
 		}
 		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
-		if total += claimed[i].storedBytes; total >= request.MaxBytes {
+		total += claimed[i].storedBytes
+		if total >= request.MaxBytes {
 			return claimed[:i+1], nil
 		}
 	}
@@ -49,12 +54,12 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 // due returns the rows that can be leased, in claim order. The caller must hold m.mu.
 func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
 	claimable := func(row *memoryRow) bool {
-		free := row.state == Pending && !row.due.After(now) || row.state == Leased && row.until.Before(now)
+		free := (row.state == Pending && !row.due.After(now)) || (row.state == Leased && row.until.Before(now))
 		if !free || row.staged != nil || row.held || row.lock != nil {
 			return false
 		}
 		limit, limited := limits[row.envelope.OrderingKey]
-		withinLimit := !limited || row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due))
+		withinLimit := !limited || (row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due)))
 		return withinLimit && filter.Selects(row.envelope.Topic)
 	}
 	type candidate struct {
@@ -72,7 +77,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 		}
 		// Include leased rows even while a handler's open transaction has locked them. They cannot
 		// be claimed, but they still block the later rows of their ordering key.
-		if row.staged == nil && row.state == Pending || row.state == Leased {
+		if (row.staged == nil && row.state == Pending) || row.state == Leased {
 			keyed = append(keyed, row)
 		}
 	}
@@ -181,12 +186,20 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 // free ends the row's lease. A positive l.Delay postpones the row's due time to now plus that
 // delay.
 func (r *memoryRow) free(l wireLease, now time.Time) {
-	r.state, r.owner, r.receipt, r.until = Pending, "", "", time.Time{}
+	r.state = Pending
+	r.owner = ""
+	r.receipt = ""
+	r.until = time.Time{}
 	if at := now.Add(time.Duration(l.Delay) * time.Microsecond); l.Delay > 0 && at.After(r.due) {
-		r.due, r.envelope.DueAt = at, at
+		r.due = at
+		r.envelope.DueAt = at
 	}
 }
 
 func (r *memoryRow) finish(state State, now time.Time) {
-	r.state, r.owner, r.receipt, r.until, r.finished = state, "", "", time.Time{}, now
+	r.state = state
+	r.owner = ""
+	r.receipt = ""
+	r.until = time.Time{}
+	r.finished = now
 }

@@ -96,8 +96,14 @@ func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, err := m.operate(ctx, seqs, func(row *memoryRow) {
 		delete(m.rows, row.seq)
 		m.seq++
-		row.seq, row.state, row.due, row.finished = m.seq, Pending, time.Now(), time.Time{}
-		row.envelope.DueAt, row.attempt, row.rejections, row.unclassified = row.due, 0, 0, 0
+		row.seq = m.seq
+		row.state = Pending
+		row.due = time.Now()
+		row.finished = time.Time{}
+		row.envelope.DueAt = row.due
+		row.attempt = 0
+		row.rejections = 0
+		row.unclassified = 0
 		m.rows[row.seq] = row
 	})
 	if changed.Changed > 0 {
@@ -145,11 +151,13 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 		return Changed{}, err
 	}
 	seqs = distinct(seqs)
-	changed, now := Changed{Asked: len(seqs)}, time.Now()
+	changed := Changed{Asked: len(seqs)}
+	now := time.Now()
 	m.mu.Lock()
 	for _, seq := range seqs {
 		if row := m.rows[seq]; row != nil && row.state == Pending && row.staged == nil && row.due.After(now) {
-			row.due, row.envelope.DueAt = now, now
+			row.due = now
+			row.envelope.DueAt = now
 			changed.Changed++
 		}
 	}
@@ -341,7 +349,8 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied := *row
 	copied.envelope = row.envelope.copy()
-	copied.envelope.IdempotencyKey, copied.original = "", true
+	copied.envelope.IdempotencyKey = ""
+	copied.original = true
 	for n := 1; ; n++ {
 		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
 		if m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] == nil {
@@ -349,7 +358,10 @@ func (m *Memory) saveOriginal(row *memoryRow, by string) {
 		}
 	}
 	m.seq++
-	copied.seq, copied.state, copied.due, copied.finished = m.seq, Forwarded, time.Now(), time.Now().Add(originalRetention)
+	copied.seq = m.seq
+	copied.state = Forwarded
+	copied.due = time.Now()
+	copied.finished = time.Now().Add(originalRetention)
 	copied.envelope.DueAt = copied.due
 	copied.lastError = rowformat.EditorLine(by) + row.lastError
 	m.rows[copied.seq] = &copied
@@ -394,9 +406,14 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 
 func (r *memoryRow) erase() {
 	e := &r.envelope
-	e.Message, e.ContentType, e.Source, e.OrderingKey = message.NewMessage(e.Message.UUID, nil), "", "", ""
+	e.Message = message.NewMessage(e.Message.UUID, nil)
+	e.ContentType = ""
+	e.Source = ""
+	e.OrderingKey = ""
 	editor, _, _ := strings.Cut(r.lastError, "\n")
-	r.erased, r.errorErased, r.lastError = true, r.lastError != "", ""
+	r.erased = true
+	r.errorErased = r.lastError != ""
+	r.lastError = ""
 	if r.original {
 		r.lastError = rowformat.EditorLine(editor)
 	}

@@ -27,7 +27,8 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	if row == nil || row.staged != nil || row.state != Leased || row.receipt != lease.Receipt {
 		return false, nil
 	}
-	row.staged, row.ended = conn, make(chan struct{})
+	row.staged = conn
+	row.ended = make(chan struct{})
 	err = m.work.AfterEnd(ctx, func(committed bool) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -75,13 +76,14 @@ func (m *Memory) Replace(e Envelope) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, row := range m.rows {
-		if row.staged != nil || row.state != Pending && row.state != Leased || row.envelope.Message.UUID != e.Message.UUID {
+		if row.staged != nil || (row.state != Pending && row.state != Leased) || row.envelope.Message.UUID != e.Message.UUID {
 			continue
 		}
 		for _, id := range row.envelope.identities(row.envelope.Topic) {
 			delete(m.taken, id)
 		}
-		row.envelope, row.due = e.copy(), e.DueAt
+		row.envelope = e.copy()
+		row.due = e.DueAt
 		for _, id := range row.envelope.identities(row.envelope.Topic) {
 			m.taken[id] = row
 		}

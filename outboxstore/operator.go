@@ -43,7 +43,8 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 	o.states = msgstate.NewReader(db.Work(), optional.Outbox)
 	o.pauses = pauses.NewTable(db.Work(), optional.Outbox)
 	o.erasures = optional.New(db.Work(), "outbox_erase.sql")
-	o.eraseLocks, o.canReadPayloads = o.erasures.Has("lock"), o.erasures.Has("payloads")
+	o.eraseLocks = o.erasures.Has("lock")
+	o.canReadPayloads = o.erasures.Has("payloads")
 	o.canRepublish = o.marks.Has("lock_published", "unpublish")
 	o.findLatest = o.marks.Choose("find_latest", "find")
 	return o

@@ -92,7 +92,7 @@ func (r erasable) selectedBy(e inbox.Erasure) bool {
 	topic := e.Topic == "" || e.Topic == r.topic
 	if owner, _ := rowformat.OriginalOwner(r.topic); r.original && !topic {
 		// MySQL truncates the topic to make room for the suffix.
-		topic = e.Topic == owner || len(r.topic) == MaxTopic && strings.HasPrefix(e.Topic, owner)
+		topic = e.Topic == owner || (len(r.topic) == MaxTopic && strings.HasPrefix(e.Topic, owner))
 	}
 	return topic && !r.erased && (e.MessageID == "" || e.MessageID == r.id) && (e.Tenant == "" || e.Tenant == r.tenant)
 }
@@ -179,7 +179,8 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 		if err != nil {
 			return nil, err
 		}
-		candidates, after = append(candidates, rows...), end
+		candidates = append(candidates, rows...)
+		after = end
 	}
 	return candidates, nil
 }
@@ -200,7 +201,8 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 			countErased(&x.result, rows...)
 			continue
 		}
-		if moved = append(moved, gone...); len(rows) == 0 {
+		moved = append(moved, gone...)
+		if len(rows) == 0 {
 			continue
 		}
 		var erased []erasable
@@ -231,7 +233,8 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &r.erased); err != nil {
 			return err
 		}
-		if present[r.seq] = true; r.selectedBy(x.Erasure) {
+		present[r.seq] = true
+		if r.selectedBy(x.Erasure) {
 			selected = append(selected, r)
 		}
 		return nil

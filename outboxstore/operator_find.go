@@ -49,7 +49,8 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 }
 
 func markFinding(f *inbox.Finding, m mark) {
-	if f.Erased = m.erased; m.canceled {
+	f.Erased = m.erased
+	if m.canceled {
 		f.State = inbox.StateCanceled
 	}
 }
@@ -59,9 +60,11 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	if !o.canFind {
 		return nil, o.errNoFile("Find", "find.sql")
 	}
-	statement, args := "find_staged", []any{l.MessageID}
+	statement := "find_staged"
+	args := []any{l.MessageID}
 	if l.MessageID == "" {
-		statement, args = "find_staged_key", []any{l.Tenant, l.IdempotencyKey}
+		statement = "find_staged_key"
+		args = []any{l.Tenant, l.IdempotencyKey}
 	}
 	find := func(ctx context.Context) (err error) {
 		found, err = sqlrun.All(ctx, o.db, statement, args, scanFinding)
@@ -92,7 +95,11 @@ func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 // due time.
 func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
 	if topic, by, text, copied := rowformat.ParseOriginal(f.Topic, f.LastError); copied && f.State == inbox.StatePublished {
-		f.State, f.Topic, f.By, f.LastError, f.At = inbox.StateEdited, topic, by, text, due
+		f.State = inbox.StateEdited
+		f.Topic = topic
+		f.By = by
+		f.LastError = text
+		f.At = due
 	}
 	return f
 }

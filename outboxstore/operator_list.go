@@ -77,14 +77,18 @@ type Row struct {
 // Originals are stored as published rows, with the time of the edit as their due time.
 func (r Row) asEdited() Row {
 	if topic, by, text, copied := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError); copied && r.State == Forwarded {
-		r.State, r.Envelope.Topic, r.By, r.LastError, r.FinishedAt = Edited, topic, by, text, r.Envelope.DueAt
+		r.State = Edited
+		r.Envelope.Topic = topic
+		r.By = by
+		r.LastError = text
+		r.FinishedAt = r.Envelope.DueAt
 	}
 	return r
 }
 
 // failed reports whether the row is dead, or has been rejected and is still being retried.
 func (r Row) failed() bool {
-	return r.State == Dead || r.Rejections > 0 && (r.State == Pending || r.State == Leased)
+	return r.State == Dead || (r.Rejections > 0 && (r.State == Pending || r.State == Leased))
 }
 
 // ErrNoRow is returned by Read if no row has the given sequence number. The row may have been
@@ -140,7 +144,10 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 func (o *sqlOperator) markRows(ctx context.Context, rows []Row) error {
 	return applyMarks(uow.Detach(ctx), o.marks, rows,
 		func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited },
-		func(r *Row, m mark) { r.Canceled, r.Erased = m.canceled, m.erased })
+		func(r *Row, m mark) {
+			r.Canceled = m.canceled
+			r.Erased = m.erased
+		})
 }
 
 // page returns the rows that the database selects for f, without their marks.
@@ -234,10 +241,16 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 	}
 	wider := f
 	if f.Group != "" {
-		wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, fingerprint.Literal(f.Group)), MaxPage
+		wider.Group = ""
+		wider.Error = cmp.Or(f.Error, fingerprint.Literal(f.Group))
+		wider.Limit = MaxPage
 	}
 	if f.State == Edited {
-		wider.State, wider.Topic, wider.Error, wider.Age, wider.Limit = Forwarded, "", cmp.Or(wider.Error, rowformat.EditorLine("")), 0, MaxPage
+		wider.State = Forwarded
+		wider.Topic = ""
+		wider.Error = cmp.Or(wider.Error, rowformat.EditorLine(""))
+		wider.Age = 0
+		wider.Limit = MaxPage
 	}
 	for {
 		rows, err := list(ctx, wider)
@@ -249,7 +262,8 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 			if !f.matches(row) {
 				continue
 			}
-			if found = append(found, row); len(found) == f.Limit {
+			found = append(found, row)
+			if len(found) == f.Limit {
 				return found, nil
 			}
 		}
@@ -262,6 +276,6 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 // matches reports whether row matches the parts of the filter that the database cannot evaluate.
 func (f Filter) matches(row Row) bool {
 	return (f.State == "" || f.State == row.State) &&
-		(f.State != Edited || (f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age) &&
-		(f.Group == "" || row.failed() && fingerprint.Matches(f.Group, row.LastError))
+		(f.State != Edited || ((f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age)) &&
+		(f.Group == "" || (row.failed() && fingerprint.Matches(f.Group, row.LastError)))
 }

@@ -181,7 +181,8 @@ func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 }
 
 func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, error) {
-	ctx, seqs = uow.Detach(ctx), distinct(seqs)
+	ctx = uow.Detach(ctx)
+	seqs = distinct(seqs)
 	total := Changed{Asked: len(seqs)}
 	for page := range slices.Chunk(seqs, MaxPage) {
 		var changed int
@@ -192,7 +193,8 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 		if err != nil {
 			return total, wrap("republish", err)
 		}
-		if total.Changed += changed; changed > 0 {
+		total.Changed += changed
+		if changed > 0 {
 			o.ordering.wakeEverywhere(ctx)
 		}
 	}

@@ -143,7 +143,8 @@ type destination struct {
 
 // destinations returns the destination of each message.
 func (p publisher) destinations(topic string, all []Envelope) ([]destination, error) {
-	to, dryRun := make([]destination, len(all)), false
+	to := make([]destination, len(all))
+	dryRun := false
 	for i, e := range all {
 		ctx := e.Message.Context()
 		var err error
@@ -238,7 +239,7 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 				ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 		sameID := r.Envelope.Topic == all[i].Topic && r.Envelope.Message.UUID == all[i].Message.UUID
-		if r.Conflict && sameID || r.Envelope.Topic != all[i].Topic {
+		if (r.Conflict && sameID) || r.Envelope.Topic != all[i].Topic {
 			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 	}

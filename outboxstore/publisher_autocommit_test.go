@@ -13,7 +13,8 @@ import (
 )
 
 func TestAutoCommit(t *testing.T) {
-	work, errRollback := uow.NewMemory(), errors.New("roll back")
+	work := uow.NewMemory()
+	errRollback := errors.New("roll back")
 	outbox := outboxstore.NewMemory(work)
 	publisher := outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 	publish := func(ctx context.Context, id string) error {

@@ -175,7 +175,8 @@ func sortClaimed(rows []Claimed) {
 	since := make(map[int64]time.Time, len(rows))
 	latest := map[string]time.Time{}
 	for _, c := range rows {
-		due, key := c.Envelope.DueAt, c.Envelope.OrderingKey
+		due := c.Envelope.DueAt
+		key := c.Envelope.OrderingKey
 		if key != "" {
 			if latest[key].After(due) {
 				due = latest[key]

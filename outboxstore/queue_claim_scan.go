@@ -105,7 +105,8 @@ func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	rows, keyed := cursorRows(found.rows), found.stopped != ""
+	rows := cursorRows(found.rows)
+	keyed := found.stopped != ""
 	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
 		c.scan.ScannedKeys(rows, "", "", 0, time.Now())
 	}
@@ -175,7 +176,8 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 		return claimResult{}, err
 	}
 	c.room.Limit -= len(found.rows)
-	if c.room.MaxBytes -= totalBytes(found.rows); c.room.MaxBytes <= 0 && pos.Full {
+	c.room.MaxBytes -= totalBytes(found.rows)
+	if c.room.MaxBytes <= 0 && pos.Full {
 		c.scan.RepeatFull()
 	}
 	if c.rows == nil {
@@ -255,7 +257,8 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 
 // args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
 func (c *claim) args(pos cursor.Position, receipt string) []any {
-	q, request := c.queue, c.room
+	q := c.queue
+	request := c.room
 	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full}
 	if !q.sql.bounded {
 		return q.table.scoped(args...)

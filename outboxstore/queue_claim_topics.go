@@ -53,8 +53,11 @@ type topicClaim struct {
 
 // runTopicClaim runs the statements of c in the transaction of ctx, and stores their results in c.
 func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
-	p, r := c.pos, &c.result
-	r.Found, c.claimed = nil, nil // the transaction may be retried
+	p := c.pos
+	r := &c.result
+	// the transaction may be retried
+	r.Found = nil
+	c.claimed = nil
 	if err := q.prepareClaim(ctx); err != nil {
 		return err
 	}
@@ -66,8 +69,11 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 	if p.Search {
 		var key *string
 		var oldest sql.NullInt64
-		statement, args, dest := "claimable_keys", []any{c.filter, p.AfterKey, cursor.MaxKeys}, []any{&key}
-		if r.CanMark = q.sql.markedSearch; r.CanMark {
+		statement := "claimable_keys"
+		args := []any{c.filter, p.AfterKey, cursor.MaxKeys}
+		dest := []any{&key}
+		r.CanMark = q.sql.markedSearch
+		if r.CanMark {
 			statement, args, dest = "claimable_keys_marked", append(args, p.KeysFrom), append(dest, &oldest)
 		}
 		start := time.Now()
@@ -81,7 +87,8 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 		if err != nil {
 			return err
 		}
-		r.Oldest, r.SearchTook = oldest.Int64, time.Since(start)
+		r.Oldest = oldest.Int64
+		r.SearchTook = time.Since(start)
 	}
 
 	// Keys are hex-encoded, because a row written by another program may contain arbitrary bytes.
@@ -90,7 +97,8 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
 	list := sqlrun.JSON(keys)
-	receipt, start := rand.Text(), time.Now()
+	receipt := rand.Text()
+	start := time.Now()
 	var row claimedRow
 	dest := row.dest()
 	err := q.db.Each(ctx, "claim_topics", []any{

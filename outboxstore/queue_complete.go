@@ -53,7 +53,8 @@ func (c *completion) missed(label string, now time.Time) {
 	case label == "":
 		c.label = rand.Text()
 	default:
-		c.label, c.notBefore = "", now.Add(c.backoff)
+		c.label = ""
+		c.notBefore = now.Add(c.backoff)
 		c.backoff = max(time.Second, 2*c.backoff)
 	}
 }
@@ -107,7 +108,8 @@ func byClaim(leases []Lease) (claims []wireClaim) {
 		i, known := at[l.Receipt]
 		if !known {
 			i = len(claims)
-			at[l.Receipt], claims = i, append(claims, wireClaim{Receipt: l.Receipt})
+			at[l.Receipt] = i
+			claims = append(claims, wireClaim{Receipt: l.Receipt})
 		}
 		claims[i].Seqs = append(claims[i].Seqs, l.Seq)
 	}

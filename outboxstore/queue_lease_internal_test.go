@@ -12,8 +12,10 @@ import (
 )
 
 func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
-	store, now := newStore(sqlTable{db: sqlrun.New(nil)}, nil, newOptionalTables(nil), nil), time.Now()
-	orders, mail := storage.OnlyTopics("orders"), storage.OnlyTopics("mail")
+	store := newStore(sqlTable{db: sqlrun.New(nil)}, nil, newOptionalTables(nil), nil)
+	now := time.Now()
+	orders := storage.OnlyTopics("orders")
+	mail := storage.OnlyTopics("mail")
 	for _, filter := range []storage.TopicFilter{orders, mail} {
 		scan := store.ordering.cursors.OfFilter(filter)
 		scan.Finish(scan.Next(now), cursor.FilterResult{Clock: now.UnixMicro()}, now)
@@ -33,7 +35,8 @@ func TestReleaseUsesTheFilterOfAClaimsContext(t *testing.T) {
 
 func TestCompletionNeedsFewLabels(t *testing.T) {
 	var c completion
-	start, labels := time.Now(), map[string]bool{}
+	start := time.Now()
+	labels := map[string]bool{}
 	for now := start; now.Before(start.AddDate(0, 1, 0)); now = now.Add(time.Minute) {
 		name, label := c.next(completeStatement{small: "small", large: "large"}, now)
 		if name == "large" {

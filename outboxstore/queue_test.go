@@ -42,7 +42,8 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark
 			other := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))
 			if name == "renew" && d.Name != dialect.SQLite.Name {
-				one, other = parts(renewal, one), parts(renewal, other)
+				one = parts(renewal, one)
+				other = parts(renewal, other)
 				require.Len(t, one, 3, d.Name)
 			}
 			for i := range min(len(one), len(other)) {

@@ -51,7 +51,8 @@ func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {
 func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	const warning = "WARNING: fewer messages are in flight than are to share a transaction"
 	b := newBench(t)
-	amqp, sql := called{b.subscriber(), "amqp.Subscriber"}, called{b.subscriber(), "sql.Subscriber"}
+	amqp := called{b.subscriber(), "amqp.Subscriber"}
+	sql := called{b.subscriber(), "sql.Subscriber"}
 	ordinary := map[string]message.Subscriber{
 		"amqp": amqp, "few amqp": router.Parallel(amqp, 16), "enough amqp": router.Parallel(amqp, 100),
 		"rabbitmq": knownFlight{b.subscriber(), 16}, "enough": knownFlight{b.subscriber(), 100},
@@ -94,7 +95,10 @@ func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
 		db.SetMaxOpenConns(16)
 		work := uow.New(uow.SQLX(db), dialect.SQLite)
 		b := newBench(t, func(c *router.Config) {
-			c.UnitOfWork, c.Inbox, c.Outbox, c.Publisher = work, nil, nil, nil
+			c.UnitOfWork = work
+			c.Inbox = nil
+			c.Outbox = nil
+			c.Publisher = nil
 		})
 		stopped := b.start(t, t.Context())
 		var atOnce func(ctx context.Context, n int) error

@@ -39,8 +39,11 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	}
 	next := func(maxAttempts int) *bench {
 		return newBench(t, func(c *router.Config) {
-			c.UnitOfWork, c.Inbox, c.Outbox = first.cfg.UnitOfWork, first.inbox, first.outbox
-			c.Accepted.Poll, c.Retry.MaxAttempts = 10*time.Millisecond, maxAttempts
+			c.UnitOfWork = first.cfg.UnitOfWork
+			c.Inbox = first.inbox
+			c.Outbox = first.outbox
+			c.Accepted.Poll = 10 * time.Millisecond
+			c.Retry.MaxAttempts = maxAttempts
 		})
 	}
 	dead := func() []inboxstore.DeadRow {
@@ -48,7 +51,8 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 		require.NoError(t, err)
 		return rows
 	}
-	in, msg := make(chan *message.Message), message.NewMessage("m", []byte("{}"))
+	in := make(chan *message.Message)
+	msg := message.NewMessage("m", []byte("{}"))
 	stop := launch(next(5), fake.Subscriber(in))
 	in <- msg
 	receive(t, msg.Nacked())
@@ -87,7 +91,8 @@ func TestB6_PermanentByClassifier(t *testing.T) {
 
 func requireDeadAtOnce(t *testing.T, failure error) {
 	b := newBench(t, func(c *router.Config) {
-		c.Retry.Tries, c.Retry.MaxAttempts = 3, -1
+		c.Retry.Tries = 3
+		c.Retry.MaxAttempts = -1
 		c.Retry.Permanent = func(err error) bool { return errors.Is(err, errHopeless) }
 	})
 	var tries atomic.Int64
@@ -110,7 +115,8 @@ func requireDeadAtOnce(t *testing.T, failure error) {
 // B6: if publishing to the dead-letter topic keeps failing, the message is stored as dead after MaxAttempts.
 func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 	b := newBench(t, func(c *router.Config) {
-		c.DeadLetter, c.Retry.MaxAttempts = router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}, 5
+		c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}
+		c.Retry.MaxAttempts = 5
 	})
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
 	stopped := b.start(t, t.Context())

@@ -25,7 +25,8 @@ type countingInbox struct {
 func (c *countingInbox) Purge(context.Context, inboxstore.Retention, int) (int64, error) {
 	n := int64(0)
 	if len(c.found) > 0 {
-		n, c.found = c.found[0], c.found[1:]
+		n = c.found[0]
+		c.found = c.found[1:]
 	}
 	c.purged <- n
 	return n, nil
@@ -38,7 +39,8 @@ func purgeRunsInChunks(t *testing.T) {
 	var inbox *countingInbox
 	b := newBench(t, func(c *router.Config) {
 		inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory), found: []int64{10, 10, 3}, purged: make(chan int64)}
-		c.Inbox, c.Retention = inbox, router.Retention{Every: time.Minute, Chunk: 10}
+		c.Inbox = inbox
+		c.Retention = router.Retention{Every: time.Minute, Chunk: 10}
 	})
 	stopped := b.start(t, t.Context())
 	for _, run := range [][]int64{{10, 10, 3}, {0}} {
@@ -60,7 +62,9 @@ func purgeRunsInChunks(t *testing.T) {
 
 	off := newBench(t, func(c *router.Config) {
 		inbox = &countingInbox{Memory: c.Inbox.(*inboxstore.Memory)} // a purge would block indefinitely
-		c.Inbox, c.EnableInbox, c.Retention = inbox, router.Off, router.Retention{Every: time.Millisecond}
+		c.Inbox = inbox
+		c.EnableInbox = router.Off
+		c.Retention = router.Retention{Every: time.Millisecond}
 	})
 	stopped = off.start(t, t.Context())
 	time.Sleep(time.Second)

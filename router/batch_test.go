@@ -79,7 +79,8 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 		}
 	})
 	stopped := b.start(t, t.Context())
-	poison, good := message.NewMessage("poison", []byte("{}")), message.NewMessage("good", []byte("{}"))
+	poison := message.NewMessage("poison", []byte("{}"))
+	good := message.NewMessage("good", []byte("{}"))
 	in <- poison
 	in <- good
 	receive(t, entered)
@@ -94,7 +95,10 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 
 // A14: startup reports all validation errors of a batch handler together.
 func TestA14_BatchHandlerFaults(t *testing.T) {
-	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
+	b := newBench(t, func(c *router.Config) {
+		c.Outbox = nil
+		c.Publisher = nil
+	})
 	b.AddBatchHandler("faulty", "in", b.subscriber(), router.BatchConfig{MaxMessages: 1001, Wait: -1, PublishTopic: "out"}, nil)
 	err := b.Run(t.Context())
 	for _, fault := range []string{`handler "faulty"`, "MaxMessages must be between 1 and 1000, got 1001", "Wait must not be negative, got -1ns", "no function", "has a publish topic but no outbox"} {

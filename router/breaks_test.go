@@ -151,7 +151,8 @@ func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	var retained context.Context
-	subscriber, handled := fake.BeforeSubscribe(b.subscriber(), func(ctx context.Context) { retained = ctx }), make(chan bool, 1)
+	subscriber := fake.BeforeSubscribe(b.subscriber(), func(ctx context.Context) { retained = ctx })
+	handled := make(chan bool, 1)
 	held := func() weak.Pointer[[1000]byte] {
 		var tenant [1000]byte
 		h := b.AddConsumerHandler("tenant", "in", subscriber, func(*message.Message) error { tenant[0]++; handled <- true; return nil })

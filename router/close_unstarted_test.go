@@ -68,7 +68,8 @@ func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
 
 func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
 	b := newBench(t)
-	running, result := make(chan struct{}), make(chan error, 1)
+	running := make(chan struct{})
+	result := make(chan error, 1)
 	b.AddConsumerHandler("first", "in", b.subscriber(), func(*message.Message) error {
 		close(running)
 		for !b.log.Has("info", "Closing router") {
@@ -93,11 +94,13 @@ func TestCloseWhileHandlersAreAdded(t *testing.T) {
 	b := newBench(t)
 	stopped := b.start(t, t.Context())
 	var stop atomic.Bool
-	added, done := make(chan struct{}), make(chan struct{})
+	added := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for i := 0; !stop.Load() && i < 2000; i++ {
-			if b.AddConsumerHandler(fmt.Sprint("h", i), "in", b.subscriber(), nothing); i == 10 {
+			b.AddConsumerHandler(fmt.Sprint("h", i), "in", b.subscriber(), nothing)
+			if i == 10 {
 				close(added)
 			}
 		}

@@ -34,7 +34,9 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
-			begun, finish, cancelled := make(chan bool), make(chan bool), make(chan error, 1)
+			begun := make(chan bool)
+			finish := make(chan bool)
+			cancelled := make(chan error, 1)
 			b.AddConsumerHandler("slow", "in", b.subscriber(), func(msg *message.Message) error {
 				begun <- true
 				<-finish
@@ -93,7 +95,8 @@ func TestA20_A16_JoinedSubscriberThatIsShared(t *testing.T) {
 func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
-		begun, ran := make(chan bool, 1), make(chan time.Duration, 1)
+		begun := make(chan bool, 1)
+		ran := make(chan time.Duration, 1)
 		b.AddConsumerHandler("stuck", "in", b.subscriber(), func(msg *message.Message) error {
 			begun <- true
 			start := time.Now()
@@ -115,7 +118,8 @@ func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
-		in, begun := make(chan *message.Message), make(chan bool)
+		in := make(chan *message.Message)
+		begun := make(chan bool)
 		stuck := func(msg *message.Message) error {
 			begun <- true
 			<-msg.Context().Done()
@@ -223,7 +227,10 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 		"context ends": func(_ *bench, cancel context.CancelFunc) { cancel() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t, func(c *router.Config) { c.CloseTimeout, c.Inbox = wait, unwritableInbox{c.Inbox} })
+			b := newBench(t, func(c *router.Config) {
+				c.CloseTimeout = wait
+				c.Inbox = unwritableInbox{c.Inbox}
+			})
 			sub := router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"})
 			b.AddConsumerHandler("handler", "in", sub, nothing)
 			ctx, cancel := context.WithCancel(t.Context())

@@ -37,7 +37,9 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, direct, runs := newBench(t), &fake.Publisher{}, 0
+				b := newBench(t)
+				direct := &fake.Publisher{}
+				runs := 0
 				b.AddHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: router.Off}), "out", direct, func(*message.Message) ([]*message.Message, error) {
 					runs++
 					return message.Messages{message.NewMessage("returned", []byte("committed"))}, nil
@@ -63,7 +65,8 @@ func returnsMessage(*message.Message) ([]*message.Message, error) {
 // The outbox could not store the added message, and the deduplicator would drop a retry.
 func TestA10_AddedMessageSurvivesADeduplicator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, direct := newBench(t), &fake.Publisher{}
+		b := newBench(t)
+		direct := &fake.Publisher{}
 		var seen atomic.Bool
 		b.AddHandler("h", "in", b.subscriber(), "out", direct, returnsMessage).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {

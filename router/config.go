@@ -263,7 +263,8 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 // applyName adds Config.Name to the loggers and meter providers in c, and returns logger with the
 // name added. It must run after setDefaults.
 func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
-	if c.Name = strings.TrimSpace(c.Name); c.Name == "" {
+	c.Name = strings.TrimSpace(c.Name)
+	if c.Name == "" {
 		return logger
 	}
 	c.MeterProvider = telemetry.WithRouter(c.MeterProvider, c.Name)

@@ -83,7 +83,8 @@ var defaultBackoff = []time.Duration{2 * time.Second, 10 * time.Second, time.Min
 func (c SubscriberConfig) retry(router Retry) Retry {
 	r := c.Retry
 	if r.Pauses == nil && r.MaxAttempts == 0 {
-		r.Pauses, r.MaxAttempts = router.Pauses, router.MaxAttempts
+		r.Pauses = router.Pauses
+		r.MaxAttempts = router.MaxAttempts
 	}
 	if c.Ordered == Auto {
 		r.Aside = cmp.Or(r.Aside, router.Aside)
@@ -119,7 +120,8 @@ func acceptedBackoff(cfg inboxstore.SubscriberConfig) (delays []time.Duration) {
 	if cfg.MinRetry == 0 && cfg.MaxRetry == 0 {
 		return nil
 	}
-	delay, limit := cmp.Or(cfg.MinRetry, time.Second), cmp.Or(cfg.MaxRetry, 5*time.Minute)
+	delay := cmp.Or(cfg.MinRetry, time.Second)
+	limit := cmp.Or(cfg.MaxRetry, 5*time.Minute)
 	for range middleware.DefaultAttempts - 1 {
 		delays = append(delays, min(delay, limit))
 		delay *= 2

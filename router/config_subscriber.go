@@ -170,7 +170,8 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 	}
 	return configure(subscriber, func(spec *handlerSpec) {
 		if !spec.configured {
-			spec.cfg, spec.configured = cfg, true
+			spec.cfg = cfg
+			spec.configured = true
 		}
 	})
 }
@@ -199,7 +200,8 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	}
 	merged, err := internal.Parallel(subscriber, n)
 	return configure(merged, func(spec *handlerSpec) {
-		spec.parallelErr, spec.inFlight.parallel = err, cmp.Or(spec.inFlight.parallel, n)
+		spec.parallelErr = err
+		spec.inFlight.parallel = cmp.Or(spec.inFlight.parallel, n)
 	})
 }
 

@@ -59,7 +59,8 @@ func TestD4_NilDatabaseAndUnknownDialect(t *testing.T) {
 
 // D4: UnitOfWork defaults to the unit of work of the stores. A missing or conflicting unit of work is an error.
 func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
-	work, other := uow.NewMemory(), uow.NewMemory()
+	work := uow.NewMemory()
+	other := uow.NewMemory()
 	for name, c := range map[string]struct {
 		cfg  router.Config
 		want string
@@ -96,7 +97,10 @@ func TestD4_UnitOfWorkOfTheStores(t *testing.T) {
 
 // A14, A10: startup reports all handler settings that would fail or lose the first message.
 func TestA14_A10_StartChecks(t *testing.T) {
-	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
+	b := newBench(t, func(c *router.Config) {
+		c.Outbox = nil
+		c.Publisher = nil
+	})
 	named := func(sub message.Subscriber) message.Subscriber {
 		return router.Configure(sub, router.SubscriberConfig{Consumer: "same"})
 	}
@@ -141,7 +145,10 @@ func TestA14_SharedConsumerOnTheEmbeddedRouter(t *testing.T) {
 // A10: startup cannot check the publisher of a handler on the embedded router. The delivery fails when that
 // handler returns a message, so nothing is lost.
 func TestA10_OutputWithoutOutboxIsRefused(t *testing.T) {
-	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
+	b := newBench(t, func(c *router.Config) {
+		c.Outbox = nil
+		c.Publisher = nil
+	})
 	b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")

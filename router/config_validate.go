@@ -32,7 +32,8 @@ func (c Config) validate(store storeFeatures) error {
 	storesValid := inboxErr == nil && outboxErr == nil
 	p.Check(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")
-	if errs = append(errs, inboxErr, outboxErr); c.UnitOfWork != nil || storesValid {
+	errs = append(errs, inboxErr, outboxErr)
+	if c.UnitOfWork != nil || storesValid {
 		errs = append(errs, c.UnitOfWork.Validate())
 	}
 	if _, unwrapped := c.Inbox.(inboxstore.Acceptor); store.acceptor != nil && inboxErr == nil {
@@ -81,7 +82,8 @@ func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 
 // validate returns all errors in a handler's settings.
 func (p *plan) validate(router Config) []error {
-	spec, cfg := p.spec, p.spec.cfg
+	spec := p.spec
+	cfg := p.spec.cfg
 	name := cmp.Or(spec.name, "of topic "+spec.topic)
 	v := pipeline.Problems{Prefix: fmt.Sprintf("router: handler %q ", name), Errors: []error{
 		cfg.EnableInbox.validate("SubscriberConfig.EnableInbox of handler " + name),
@@ -113,7 +115,10 @@ func (p *plan) validate(router Config) []error {
 
 func (p *plan) validateMode(v *pipeline.Problems) {
 	cfg := p.spec.cfg
-	leased, batch, shares, joins := cfg.Mode == Leased, p.spec.batch != nil, cfg.Batch > 1, cfg.Joiner != nil
+	leased := cfg.Mode == Leased
+	batch := p.spec.batch != nil
+	shares := cfg.Batch > 1
+	joins := cfg.Joiner != nil
 	if batch {
 		v.Add(middleware.BatchConfig{MaxMessages: p.spec.batch.MaxMessages, Wait: p.spec.batch.Wait}.Validate())
 	}

@@ -26,7 +26,8 @@ func (c Config) naming(handler, explicit string) rowformat.Naming {
 
 // countHandlers is a Watermill plugin that counts the handlers that subscribe at startup.
 func (r *Router) countHandlers(embedded *message.Router) error {
-	if r.startupHandlers = int64(len(embedded.Handlers())); r.startupHandlers == 0 {
+	r.startupHandlers = int64(len(embedded.Handlers()))
+	if r.startupHandlers == 0 {
 		r.finishStartup()
 	}
 	return nil
@@ -44,7 +45,8 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	}
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
-	if started.unnamed = !r.policy.Started() && started.hasNewName(ctx); started.unnamed {
+	started.unnamed = !r.policy.Started() && started.hasNewName(ctx)
+	if started.unnamed {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.unnamed = append(r.unnamed, started)
@@ -75,7 +77,8 @@ func (r *Router) recordNewNames(ctx context.Context) error {
 // warnOfUnprefixedRows logs a warning if the inbox has rows under the handler's bare name, and the
 // application has not said whose they are. It must not record the handler's new name.
 func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
-	r, p := h.router, &h.plan
+	r := h.router
+	p := &h.plan
 	if _, inTables := r.store.names.(*inboxstore.Store); !inTables || h.former == nil || p.formerName != p.spec.name || p.name != p.consumer {
 		return nil
 	}
@@ -86,7 +89,8 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	defer cancel()
 	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, p.formerName},
 		sqlrun.Column[bool])
-	hasRows, fields := slices.Contains(found, true), watermill.LogFields{"consumer": p.consumer, "former": p.formerName}
+	hasRows := slices.Contains(found, true)
+	fields := watermill.LogFields{"consumer": p.consumer, "former": p.formerName}
 	if h.former.throttled { // earlier releases start this handler in strict mode too
 		if hasRows {
 			logline.Advisory(logUnprefixedRows).Log(h.startupLogger(), fields)
@@ -105,7 +109,7 @@ func (h *handler) hasNewName(ctx context.Context) bool {
 	p := &h.plan
 	// An in-process subscriber cannot wait for startup. Without an inbox, nothing else would record
 	// its name before the first message.
-	if p.formerName == "" || p.name != p.consumer || p.transport.InProcess && !p.inbox {
+	if p.formerName == "" || p.name != p.consumer || (p.transport.InProcess && !p.inbox) {
 		return false
 	}
 	recorded, _ := h.router.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
@@ -172,7 +176,7 @@ func (f *formerName) mayHaveRows(ctx context.Context) (bool, error) {
 	}
 	defer f.mu.Unlock()
 	first := !f.recorded.Load()
-	if first || f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every {
+	if first || (f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every) {
 		hasRows, err := f.router.store.names.NameConsumer(ctx, f.consumer, f.former)
 		if err != nil && first {
 			return false, err
@@ -182,7 +186,8 @@ func (f *formerName) mayHaveRows(ctx context.Context) (bool, error) {
 		if first {
 			f.router.noticeFormerPause(f.consumer, f.former)
 		}
-		f.hasRows, f.checked = hasRows, time.Now()
+		f.hasRows = hasRows
+		f.checked = time.Now()
 		f.recorded.Store(true)
 	}
 	return f.hasRows, nil

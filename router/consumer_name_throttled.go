@@ -23,7 +23,8 @@ import (
 // The consumer therefore keeps a recorded rename, but records a new rename only to "service/handler",
 // and only before it has any message.
 func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
-	r, p := h.router, &h.plan
+	r := h.router
+	p := &h.plan
 	former := p.formerName
 	defaultName, bare := rowformat.ResolveConsumer(r.cfg.naming(p.spec.name, ""))
 	if p.consumer == defaultName {
@@ -76,7 +77,8 @@ func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
 	for _, spec := range specs {
 		target := spec.throttledConsumer()
 		if name, _ := rowformat.ResolveConsumer(r.cfg.naming(spec.name, cmp.Or(target, spec.cfg.Consumer))); name == consumer {
-			found, throttled = true, throttled || target != ""
+			found = true
+			throttled = throttled || target != ""
 		}
 	}
 	return found, throttled

@@ -41,7 +41,8 @@ func TestDocumentedRouterDefaults(t *testing.T) {
 // triesByDefault returns how often a failing handler runs per delivery by default.
 func triesByDefault(t *testing.T) int {
 	work := uow.NewMemory()
-	inbox, broker := inboxstore.NewMemory(work), gochannel.NewGoChannel(gochannel.Config{}, nil)
+	inbox := inboxstore.NewMemory(work)
+	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	r, err := New(Config{UnitOfWork: work, Inbox: inbox, EnableInbox: On, Retry: Retry{Interval: time.Millisecond, Pauses: []time.Duration{time.Hour}}}, nil)
 	require.NoError(t, err)
 	var tries atomic.Int64

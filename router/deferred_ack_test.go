@@ -21,11 +21,14 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 	for name, answer := range map[string]func(*message.Message) bool{"ack": (*message.Message).Ack, "nack": (*message.Message).Nack} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t, pauses(time.Millisecond))
-			in, acked, settled := make(chan *message.Message), make(chan bool, 4), make(chan bool, 4)
+			in := make(chan *message.Message)
+			acked := make(chan bool, 4)
+			settled := make(chan bool, 4)
 			runs := 0
 			var msg *message.Message
 			b.AddHandler("h", "in", fake.Subscriber(in), "out", b.broker, func(own *message.Message) ([]*message.Message, error) {
-				if runs++; runs < 3 {
+				runs++
+				if runs < 3 {
 					answer(own)
 				}
 				select {
@@ -51,7 +54,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 			out, err := b.broker.Subscribe(t.Context(), "out")
 			require.NoError(t, err)
 			stopped := b.start(t, t.Context())
-			for runs < 2 || name == "nack" && runs < 3 {
+			for runs < 2 || (name == "nack" && runs < 3) {
 				msg = message.NewMessage("m", []byte("{}"))
 				in <- msg
 				select {
@@ -77,7 +80,8 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 	for _, named := range []bool{true, false} {
 		t.Run(fmt.Sprint("named ", named), func(t *testing.T) {
 			b := newBench(t)
-			p, runs := fake.NewPartition("", "after"), newRuns("after", nil)
+			p := fake.NewPartition("", "after")
+			runs := newRuns("after", nil)
 			p.NoPayload = true
 			cfg := router.SubscriberConfig{}
 			if named {

@@ -89,7 +89,8 @@ func TestC5_ChangedDelayPublisherPublishesNothingEarly(t *testing.T) {
 		add := func(b *bench) *bench {
 			runs := 0
 			b.AddHandler("h", "in", b.subscriber(), "out", delay.Publisher{Publisher: b.broker}, func(msg *message.Message) ([]*message.Message, error) {
-				if runs++; runs == 1 {
+				runs++
+				if runs == 1 {
 					return message.Messages{message.NewMessage("early", nil)}, nil
 				}
 				return message.Messages{delayedMessage(msg.Context(), "delayed", 2)}, nil

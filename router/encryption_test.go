@@ -59,7 +59,8 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 	} {
 		t.Run(place, func(t *testing.T) {
 			t.Parallel()
-			h, keys := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}}}), newKeyring(t)
+			h := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}}})
+			keys := newKeyring(t)
 			decrypt := func(msg *message.Message) {
 				var err error
 				msg.Payload, err = keys.decrypt(msg.Payload)
@@ -128,7 +129,8 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 
 func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 	t.Parallel()
-	h, keys := routertest.New(t, router.Config{Strict: true}), newKeyring(t)
+	h := routertest.New(t, router.Config{Strict: true})
+	keys := newKeyring(t)
 	h.Router.AddConsumerHandler("payouts", "requested", h.Subscriber, func(*message.Message) error { return nil })
 	publish := func(id string, payload []byte) error {
 		return h.Work.Do(t.Context(), func(ctx context.Context) error {
@@ -137,7 +139,8 @@ func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 			return h.Outbox.Publisher().Publish("requested", msg)
 		})
 	}
-	first, second := keys.encrypt([]byte(confidential)), keys.encrypt([]byte(confidential))
+	first := keys.encrypt([]byte(confidential))
+	second := keys.encrypt([]byte(confidential))
 
 	require.NoError(t, publish("1", first))
 	require.NoError(t, publish("1", first))

@@ -35,7 +35,8 @@ func (k *keyring) rotate(version byte, key []byte) error {
 	if err != nil {
 		return err
 	}
-	k.current, k.keys[version] = version, aead
+	k.current = version
+	k.keys[version] = aead
 	return nil
 }
 

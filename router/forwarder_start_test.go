@@ -25,7 +25,8 @@ func TestC5_ForwarderWaitsForTheHandlers(t *testing.T) {
 				require.NoError(t, err)
 				var runs atomic.Int64
 				b.AddConsumerHandler("expire", "timeouts", fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
-					if time.Sleep(10 * time.Second); failure != nil {
+					time.Sleep(10 * time.Second)
+					if failure != nil {
 						return nil, failure
 					}
 					return b.broker.Subscribe(ctx, topic)

@@ -32,9 +32,11 @@ func TestA19_A20_BlamelessMessagesAreGivenBack(t *testing.T) {
 
 func blamelessMessagesAreGivenBack(t *testing.T) {
 	b := newBench(t)
-	in, back := make(chan *message.Message), make(chan string, 10)
+	in := make(chan *message.Message)
+	back := make(chan string, 10)
 	b.occupy(t, "h", "kept from it")
-	started, finish := make(chan bool), make(chan bool)
+	started := make(chan bool)
+	finish := make(chan bool)
 	b.AddConsumerHandler("h", "in", parting{in, back}, func(msg *message.Message) error {
 		if msg.UUID == "failed" {
 			return errPlanned
@@ -51,7 +53,8 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 	}
 	require.Equal(t, "kept from it", receive(t, back))
 
-	begun, late := message.NewMessage("begun", []byte("{}")), message.NewMessage("late", []byte("{}"))
+	begun := message.NewMessage("begun", []byte("{}"))
+	late := message.NewMessage("late", []byte("{}"))
 	in <- begun
 	receive(t, started)
 	closed := make(chan error, 1)
@@ -82,7 +85,8 @@ func TestA19_WrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	b := newBench(t)
 	b.occupy(t, "c", "kept from it")
-	in, back := make(chan *message.Message), make(chan string, 1)
+	in := make(chan *message.Message)
+	back := make(chan string, 1)
 	configured := router.Configure(fake.Subscriber(in), router.SubscriberConfig{Consumer: "c"})
 	b.AddConsumerHandler("h", "in", partingAround{configured, back}, nothing)
 	stopped := b.start(t, t.Context())
@@ -99,7 +103,8 @@ func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for range 50 { // repeat, because the race is intermittent
 			b := newBench(t)
-			in, back := make(chan *message.Message), make(chan string)
+			in := make(chan *message.Message)
+			back := make(chan string)
 			b.AddConsumerHandler("h", "in", parting{in, back}, func(*message.Message) error { t.Error("it was handled"); return nil })
 			stopped := b.start(t, t.Context())
 			in <- message.NewMessage("", nil) // requeuing this empty message blocks the subscription
@@ -127,7 +132,8 @@ func (deadLettering) DeadLetters(int) bool { return true }
 func TestB6_A20_HeldMessageIsNotDeadLettered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t, pauses(time.Hour))
-		in, back := make(chan *message.Message), make(chan string, 2)
+		in := make(chan *message.Message)
+		back := make(chan string, 2)
 		// With a Joiner, a failed message stays unacked instead of moving to the retry queue.
 		noTransaction := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
 		subscriber := router.Configure(deadLettering{parting{in, back}}, router.SubscriberConfig{Joiner: noTransaction})

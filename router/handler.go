@@ -112,7 +112,8 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 // broker or from the inbox, whether it has an ordering key, and whether the subscriber has been
 // seen to deliver messages concurrently.
 func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
-	p, policy := &h.plan, h.plan.brokerPolicy
+	p := &h.plan
+	policy := h.plan.brokerPolicy
 	key, stored := h.storedKey(msg)
 	if stored {
 		policy = p.storedPolicy
@@ -126,12 +127,14 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 		} else {
 			policy.OrderingKey = p.fallbackKey(msg)
 		}
-		policy.Aside = policy.Aside || p.storesKeyed && policy.OrderingKey != ""
+		policy.Aside = policy.Aside || (p.storesKeyed && policy.OrderingKey != "")
 	}
 	if !stored && p.usesRecordKeys() {
 		hold := &delivery.In(msg.Context()).Hold
-		if policy.OrderingKey = hold.RecordKeys.Record; hold.Unacked {
-			policy.Aside, policy.Crowded = false, nil
+		policy.OrderingKey = hold.RecordKeys.Record
+		if hold.Unacked {
+			policy.Aside = false
+			policy.Crowded = nil
 		}
 	}
 	if p.onBackoff == failHoldUntilConcurrent {

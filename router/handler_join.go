@@ -22,7 +22,7 @@ import (
 // later. The rest of its plan must then be the same as with a Joiner.
 func (h *handler) mayJoin() bool {
 	p := &h.plan
-	return p.spec.cfg.Joiner != nil || p.inbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0
+	return p.spec.cfg.Joiner != nil || (p.inbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0)
 }
 
 // onSubscriberTx implements [pipeline.SubscriberTx.OnUse]. Only a shared pool proves that the inbox is in
@@ -96,7 +96,8 @@ func (h *handler) onMissingSubscriberTx(ctx context.Context) {
 
 // chooseIsolation returns the level of the transactions that the router begins for the handler.
 func (p *plan) chooseIsolation(work *uow.UnitOfWork) sql.IsolationLevel {
-	cfg, subscribers := p.spec.cfg, p.transport.Isolation
+	cfg := p.spec.cfg
+	subscribers := p.transport.Isolation
 	switch {
 	case cfg.Isolation != sql.LevelDefault, cfg.Joiner == nil, subscribers <= max(work.Isolation(), sql.LevelReadCommitted):
 		return cfg.Isolation

@@ -68,7 +68,8 @@ type slotRequest struct {
 
 func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		stored, began := delivery.RouteIn(msg.Context()).FromInbox, time.Now()
+		stored := delivery.RouteIn(msg.Context()).FromInbox
+		began := time.Now()
 		if err := l.acquire(msg.Context(), stored); err != nil {
 			return nil, fmt.Errorf("%w while the message waited for the handler's in-flight limit: %w", inbox.ErrInterrupted, err)
 		}
@@ -77,7 +78,8 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 			return next(msg)
 		}
 		if s := delivery.StoredOf(msg); s != nil {
-			if s.Waited.Add(int64(time.Since(began))); s.Start != nil {
+			s.Waited.Add(int64(time.Since(began)))
+			if s.Start != nil {
 				if err := s.Start(); err != nil {
 					return nil, fmt.Errorf("%w before the handler started: %w", inbox.ErrInterrupted, err)
 				}
@@ -130,7 +132,8 @@ func (l *limiter) take(stored bool) bool {
 }
 
 func (l *limiter) count(stored bool, n int) {
-	if l.running += n; stored {
+	l.running += n
+	if stored {
 		l.stored += n
 	}
 }

@@ -38,7 +38,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 			None: !introspect.HasMiddlewares(embeddedRouter(h.router), p.spec.name), Probe: p.spec.cfg.ProbeMiddlewares,
 		},
 		Requeue: p.transport.Requeue, CustomID: p.spec.cfg.MessageID != nil, Redelivered: p.spec.cfg.Redelivered,
-		RequeueAll:  p.transport.Discards || p.backsOff() && p.nackDiscards(), // the backoff continues at the next delivery
+		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackDiscards()), // the backoff continues at the next delivery
 		Telemetry:   middleware.Telemetry(identity),
 		Interrupted: middleware.Interrupted,
 		Retry: middleware.Retry(middleware.RetryConfig{
@@ -95,7 +95,8 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 // guardOutput keeps a handler without an inbox from committing a message repeatedly because its output
 // has no publisher. decorated points to the publisher that Watermill calls; see [deferredPublisher].
 func (h *handler) guardOutput(decorated *message.Publisher) {
-	p, s := &h.plan, &h.stages
+	p := &h.plan
+	s := &h.stages
 	switch {
 	case p.inbox: // it skips the redelivery
 	case p.spec.wrapped && !introspect.IsNil(p.spec.publisher):
@@ -141,7 +142,8 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 	s.Transaction = middleware.UnitOfWork(router.UnitOfWork, transaction)
 	// With Watermill's requestreply, these fields roll back the writes of a command handler that
 	// replies with an error. The reply can use the outbox store even with EnableOutbox off.
-	s.Work, s.Replies = router.UnitOfWork, router.Outbox
+	s.Work = router.UnitOfWork
+	s.Replies = router.Outbox
 	if p.inbox {
 		s.Inbox = middleware.Inbox(store, identity)
 	}
@@ -203,7 +205,8 @@ func (h *handler) inboxConfig() middleware.InboxConfig {
 
 func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
 	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.logger, Consumer: h.consumer}
-	cfg.SpareConnections, cfg.Isolation = h.router.cfg.SpareConnections, h.plan.isolation
+	cfg.SpareConnections = h.router.cfg.SpareConnections
+	cfg.Isolation = h.plan.isolation
 	if h.mayJoin() {
 		cfg.Joiner = h.join
 	}
@@ -246,14 +249,17 @@ func (h *handler) warnOfSkippedDeadHook() {
 	case h.DeadHook() == nil:
 		return
 	case !p.inbox:
-		reason, remedy = "the handler has no inbox", "Set Config.Inbox and enable the inbox for this handler."
+		reason = "the handler has no inbox"
+		remedy = "Set Config.Inbox and enable the inbox for this handler."
 	case h.router.store.acceptor == nil:
-		reason, remedy = "the inbox store is not recognized as a store of package inboxstore", pipeline.UnwrapRemedy+"."
+		reason = "the inbox store is not recognized as a store of package inboxstore"
+		remedy = pipeline.UnwrapRemedy + "."
 	case p.onFailure == failTopic:
 		reason = pipeline.DeadHookWithTopic
 		remedy = "Remove Config.DeadLetter, or remove OnDead and compensate in a handler of the dead-letter topic."
 	case p.onFailure == failBroker:
-		reason, remedy = "the broker dead-letters failed messages", "Set Retry.Pauses, so that the router retries failed messages and marks them as dead."
+		reason = "the broker dead-letters failed messages"
+		remedy = "Set Retry.Pauses, so that the router retries failed messages and marks them as dead."
 	default:
 		return
 	}
@@ -366,7 +372,8 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 
 func noteUnreadable(ctx context.Context) {
 	if unread := delivery.UnreadableIn(ctx); unread != nil {
-		original, metadata := &delivery.In(ctx).Original, message.Metadata{}
+		original := &delivery.In(ctx).Original
+		metadata := message.Metadata{}
 		maps.Copy(metadata, original.Metadata)
 		metadata[metadataUnread] = cmp.Or(unread.Original, "unknown")
 		original.Metadata = metadata
@@ -395,8 +402,11 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 		stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
 		return
 	}
-	msg.UUID, msg.Payload, msg.Metadata = again.UUID, again.Payload, again.Metadata
+	msg.UUID = again.UUID
+	msg.Payload = again.Payload
+	msg.Metadata = again.Metadata
 	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
 	// Rows written by earlier releases lack these flags. The decoded ID of a reused row belongs to another message.
-	stored.GeneratedID, stored.Undecorated = !rowformat.IsReused(stored.Key.MessageID), true
+	stored.GeneratedID = !rowformat.IsReused(stored.Key.MessageID)
+	stored.Undecorated = true
 }

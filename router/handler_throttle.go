@@ -13,7 +13,8 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 	if s.request.done.Load() {
 		return throttled.Router{}, false
 	}
-	spec, cfg := &s.request.spec, &s.router.cfg
+	spec := &s.request.spec
+	cfg := &s.router.cfg
 	spec.throttled = consumer
 	spec.cfg.Consumer = cmp.Or(spec.cfg.Consumer, consumer)
 	spec.cfg.Retry.Tries = cmp.Or(spec.cfg.Retry.Tries, 1)
@@ -24,7 +25,8 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 
 // validateThrottled rejects the settings that would break a throttled consumer's limits, or have no effect on it.
 func (p *plan) validateThrottled(v *pipeline.Problems) {
-	spec, cfg := p.spec, p.spec.cfg
+	spec := p.spec
+	cfg := p.spec.cfg
 	if spec.throttled == "" {
 		return
 	}

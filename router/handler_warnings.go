@@ -107,7 +107,8 @@ func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.P
 	}
 	for _, layer := range layers {
 		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return introspect.SameType(p, layer) }) {
-			if unused = layer; !introspect.IsMetricsPublisher(layer) {
+			unused = layer
+			if !introspect.IsMetricsPublisher(layer) {
 				break
 			}
 		}

@@ -160,7 +160,8 @@ func (r *Router) recordReadiness(err error) error {
 	if outcome == h.logged || outcome == routerStarting {
 		return err
 	}
-	switch h.logged = outcome; outcome {
+	h.logged = outcome
+	switch outcome {
 	case healthy:
 		logReady.Log(r.logger, nil)
 	case routerClosing:

@@ -67,11 +67,13 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 		}
 		return nil
 	})
-	first, second := pooled, direct
+	first := pooled
+	second := direct
 	select {
 	case <-pooled.Done():
 	case <-direct.Done():
-		first, second = direct, pooled
+		first = direct
+		second = pooled
 	case <-ctx.Done():
 	}
 	if first.Wait(ctx) == nil || second.Wait(ctx) == nil { // either response proves availability
@@ -122,7 +124,8 @@ func (h *healthState) removeBroker(b *brokerCheck) {
 // startHealthChecks adds the subscriber to the readiness check. It also clears the liveness failure
 // of the handler's previous subscription.
 func (s *subscription) startHealthChecks() {
-	h, spec := &s.router.health, s.request.spec
+	h := &s.router.health
+	spec := s.request.spec
 	s.label = fmt.Sprintf("handler %q", spec.name)
 	if spec.name == "" { // see ensureStarted
 		s.label = fmt.Sprintf("the handler of topic %q", spec.topic)
@@ -166,13 +169,14 @@ func (r *Router) checkWritable(ctx context.Context) error {
 		return nil
 	}
 	call := h.writable.Start(r.closing, func(ctx context.Context) error {
-		connected, blocked := false, false
+		connected := false
+		blocked := false
 		err := work.Do(ctx, func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)
 			if err == nil && conn.Native() != nil { // sends a deferred BEGIN, which can wait for a busy pooler
 				connected = true
 				_, err = conn.Exec(ctx, statement)
-				blocked = err != nil && ctx.Err() != nil || work.Class(err) == dialect.LockTimeout
+				blocked = (err != nil && ctx.Err() != nil) || work.Class(err) == dialect.LockTimeout
 			}
 			return err
 		})

@@ -15,9 +15,11 @@ func TestA25_EndedInboxSubscriptionFailsLiveness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, err := New(Config{UnitOfWork: uow.NewMemory()}, nil)
 		require.NoError(t, err)
-		s, stored := (&guard{router: r}).newSubscription(t.Context(), "orders"), make(chan *message.Message)
+		s := (&guard{router: r}).newSubscription(t.Context(), "orders")
+		stored := make(chan *message.Message)
 		defer s.cancel()
-		s.stored, s.request.spec.name = stored, "billing"
+		s.stored = stored
+		s.request.spec.name = "billing"
 		s.startHealthChecks()
 		go s.pump(t.Context())
 		synctest.Wait()

@@ -67,7 +67,8 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBench(t)
-				gate, finish := make(chan struct{}), make(chan struct{})
+				gate := make(chan struct{})
+				finish := make(chan struct{})
 				gated := fake.BeforeSubscribe(b.broker, func(context.Context) { <-gate })
 				b.AddConsumerHandler("billing", "orders", gated, func(*message.Message) error { <-finish; return nil })
 				notReady := func(cause string) {
@@ -108,7 +109,9 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 
 func TestA25_EndedSubscriptionFailsLiveness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, ending, stopping := newBench(t), newPingedBroker(), newPingedBroker()
+		b := newBench(t)
+		ending := newPingedBroker()
+		stopping := newPingedBroker()
 		b.AddConsumerHandler("audit", "orders", b.subscriber(), nothing)
 		b.Router.Router.AddNoPublisherHandler("billing", "orders", ending, nothing)
 		shipping := b.AddConsumerHandler("shipping", "orders", stopping, nothing)
@@ -212,7 +215,8 @@ func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 
 func TestA25_PingThatHangsOrPanics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		broker, release := newPingedBroker(), make(chan struct{})
+		broker := newPingedBroker()
+		release := make(chan struct{})
 		defer close(release)
 		b := newBench(t, func(c *router.Config) { c.Publisher = broker })
 		b.AddConsumerHandler("billing", "orders", broker, nothing)
@@ -304,7 +308,8 @@ func TestA25_OneFailingMessageIsNotAnOutage(t *testing.T) {
 
 func TestA25_HealthHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, broker := newBench(t), newPingedBroker()
+		b := newBench(t)
+		broker := newPingedBroker()
 		b.AddConsumerHandler("billing", "orders", broker, nothing)
 		b.AddConsumerHandler("audit", "orders", b.subscriber(), nothing)
 		mux := http.NewServeMux()

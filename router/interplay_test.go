@@ -63,7 +63,8 @@ func TestA5_HandlerThatNacksItself(t *testing.T) {
 				b := newBench(t)
 				runs := make(chan bool, 2)
 				add(b, func(msg *message.Message) error {
-					if runs <- true; len(runs) == 1 {
+					runs <- true
+					if len(runs) == 1 {
 						msg.Nack()
 					}
 					return nil
@@ -84,7 +85,8 @@ func TestA5_HandlerThatNacksItself(t *testing.T) {
 func TestA20_MessageWhoseContextNeverEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 20 * time.Millisecond })
-		in, begun := make(chan *message.Message), make(chan bool, 1)
+		in := make(chan *message.Message)
+		begun := make(chan bool, 1)
 		b.AddConsumerHandler("stuck", "in", fake.Subscriber(in), func(msg *message.Message) error {
 			begun <- true
 			<-msg.Context().Done()
@@ -188,7 +190,8 @@ func TestA11_MessageWithoutIDThatAMiddlewareRefuses(t *testing.T) {
 func TestA12_A1_HandlerThatSubscribes(t *testing.T) {
 	b := newBench(t)
 	replies := router.Configure(b.subscriber(), router.SubscriberConfig{MessageID: func(*message.Message) string { return "one for all" }})
-	asked, handled := make(chan bool), make(chan string, 3)
+	asked := make(chan bool)
+	handled := make(chan string, 3)
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(msg *message.Message) error {
 		in, err := replies.Subscribe(msg.Context(), "replies")
 		if err != nil {

@@ -33,7 +33,7 @@ func forEachWiring(t *testing.T, test func(*testing.T, wiring)) {
 	for _, method := range []string{"AddHandler", "AddConsumerHandler", "AddNoPublisherHandler", "AddBatchHandler", "embedded", "embedded late", "cqrs", "Chain"} {
 		for _, wrapper := range []string{"bare", "decorator", "wrapped store"} {
 			for _, mode := range []string{"transactional", "shared", "leased"} {
-				if mode == "transactional" || method != "AddBatchHandler" && method != "Chain" {
+				if mode == "transactional" || (method != "AddBatchHandler" && method != "Chain") {
 					t.Run(method+"/"+wrapper+"/"+mode, func(t *testing.T) { test(t, wiring{method, wrapper, mode}) })
 				}
 			}
@@ -148,7 +148,8 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 		return a.startChain(t, store, subscriber, handle)
 	}
 	cfg := router.Config{Inbox: store, Outbox: a.outbox, Retry: a.scenario.retry}
-	if cfg.Retry.Tries = 1; a.scenario.deadLetter {
+	cfg.Retry.Tries = 1
+	if a.scenario.deadLetter {
 		cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: a.deadLetters}
 	}
 	r, err := router.New(cfg, a.log)
@@ -214,7 +215,8 @@ func (a *application) startChain(t *testing.T, store router.Inbox, subscriber me
 		Application: a.middlewares,
 	}
 	if a.scenario.deadLetter {
-		cfg.DeadLetterTopic, cfg.DeadLetterPublisher = "dead", a.deadLetters
+		cfg.DeadLetterTopic = "dead"
+		cfg.DeadLetterPublisher = a.deadLetters
 	}
 	chain, err := middleware.Chain(cfg)
 	require.NoError(t, err)

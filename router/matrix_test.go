@@ -127,7 +127,8 @@ func TestA5_A22_EarlyAckIsDeferred(t *testing.T) {
 			runs := 0
 			defer app.start(t, func(msg *message.Message) error {
 				msg.Ack()
-				if runs++; runs == 1 {
+				runs++
+				if runs == 1 {
 					return errPlanned
 				}
 				return app.write(msg)
@@ -148,7 +149,8 @@ func TestA5_A22_NackOfAMiddlewareRepeatsTheDelivery(t *testing.T) {
 			nacked := make(chan bool, 2)
 			app.middlewares = append(app.middlewares, func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
-					if nacked <- true; len(nacked) == 1 {
+					nacked <- true
+					if len(nacked) == 1 {
 						msg.Nack()
 						return nil, nil
 					}

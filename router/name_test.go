@@ -32,7 +32,8 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 		{test: "separate loggers and providers", name: "eu", want: "eu", separate: true},
 	} {
 		t.Run(c.test, func(t *testing.T) {
-			reader, workerLog := sdkmetric.NewManualReader(), testlog.New()
+			reader := sdkmetric.NewManualReader()
+			workerLog := testlog.New()
 			provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 			if c.global {
 				// The first provider that is set also receives the instruments of earlier tests.
@@ -41,16 +42,20 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				t.Cleanup(func() { otel.SetMeterProvider(noop.NewMeterProvider()) })
 			}
 			b := newBench(t, func(cfg *router.Config) {
-				cfg.Name, cfg.Retention.Every = c.name, 10*time.Millisecond
+				cfg.Name = c.name
+				cfg.Retention.Every = 10 * time.Millisecond
 				cfg.Retry.Pauses = []time.Duration{time.Millisecond}
-				cfg.Retry.Aside, cfg.Accepted.Poll = router.On, 10*time.Millisecond
+				cfg.Retry.Aside = router.On
+				cfg.Accepted.Poll = 10 * time.Millisecond
 				cfg.Publisher = refusesTopic{cfg.Publisher, "refused"}
 				if !c.global {
 					cfg.MeterProvider = provider
 				}
 				if c.separate {
-					cfg.Forwarder.MeterProvider, cfg.Accepted.MeterProvider = provider, provider
-					cfg.Forwarder.Logger, cfg.Accepted.Logger = workerLog, workerLog
+					cfg.Forwarder.MeterProvider = provider
+					cfg.Accepted.MeterProvider = provider
+					cfg.Forwarder.Logger = workerLog
+					cfg.Accepted.Logger = workerLog
 				}
 			})
 			failed := false
@@ -101,7 +106,11 @@ func TestNamedRoutersReportSeparateGauges(t *testing.T) {
 	provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 	benches := map[string]*bench{}
 	for name, ids := range map[string][]string{"a": {"1"}, "b": {"1", "2"}} {
-		b := newBench(t, func(c *router.Config) { c.Name, c.MeterProvider, c.Publisher = name, provider, nil })
+		b := newBench(t, func(c *router.Config) {
+			c.Name = name
+			c.MeterProvider = provider
+			c.Publisher = nil
+		})
 		b.AddConsumerHandler("billing", "in", b.subscriber(), nothing)
 		for _, id := range ids {
 			require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {

@@ -28,19 +28,22 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 		for _, ids := range []string{"a1! a2! a3!", "a1 a2! a3", "a1! a2 a3!"} {
 			t.Run(name+" "+ids, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					b, queue := newBench(t), make(fake.Subscriber)
+					b := newBench(t)
+					queue := make(fake.Subscriber)
 					cfg := router.SubscriberConfig{OrderingKey: keyOrPanic, Ordered: ordered, Retry: router.Retry{Pauses: []time.Duration{time.Minute}}}
 					var mu sync.Mutex
 					var runs []string
 					b.AddConsumerHandler("h", "in", router.Configure(queue, cfg), func(msg *message.Message) error {
 						mu.Lock()
 						defer mu.Unlock()
-						if runs = append(runs, msg.UUID); len(runs) == 1 {
+						runs = append(runs, msg.UUID)
+						if len(runs) == 1 {
 							return errPlanned
 						}
 						return nil
 					})
-					stopped, sent := b.start(t, t.Context()), strings.Fields(ids)
+					stopped := b.start(t, t.Context())
+					sent := strings.Fields(ids)
 					for _, id := range sent {
 						for acked := false; !acked; {
 							msg := message.NewMessage(id, nil)

@@ -39,7 +39,10 @@ func tenants(envelopes map[string]outboxstore.Envelope) map[string]string {
 func (b *bench) sendEveryWay(msg *message.Message) ([]*message.Message, error) {
 	ctx := msg.Context()
 	create := func(kind string) *message.Message { return message.NewMessage(msg.UUID+" "+kind, nil) }
-	published, described, own, keyed := create("published"), create("described"), create("own"), create("keyed")
+	published := create("published")
+	described := create("described")
+	own := create("own")
+	keyed := create("keyed")
 	published.SetContext(ctx)
 	described.SetContext(ctx)
 	outboxstore.SetIdempotencyKey(own, "own", "")
@@ -62,7 +65,9 @@ func sentEveryWay(incoming map[string]string) map[string]string {
 		for _, kind := range []string{"returned", "published", "appended", "staged"} {
 			want[id+" "+kind] = tenant
 		}
-		want[id+" own"], want[id+" keyed"], want[id+" described"] = "own", "", ""
+		want[id+" own"] = "own"
+		want[id+" keyed"] = ""
+		want[id+" described"] = ""
 	}
 	return want
 }
@@ -72,7 +77,8 @@ func TestF5_OutgoingMessagesInheritTheTenant(t *testing.T) {
 	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 10}, "leased": {Mode: router.Leased}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, failed := newBench(t), false
+				b := newBench(t)
+				failed := false
 				b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(msg *message.Message) ([]*message.Message, error) {
 						msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, msg.Metadata["tenant"]))
@@ -97,7 +103,8 @@ func TestF5_OutgoingMessagesInheritTheTenant(t *testing.T) {
 					return b.sendEveryWay(msg)
 				})
 				accepted := acceptedBy("h", message.NewMessage("accepted", nil))
-				accepted.Tenant, incoming["accepted"] = "C", "C"
+				accepted.Tenant = "C"
+				incoming["accepted"] = "C"
 				_, err := b.inbox.AcceptOwn(t.Context(), accepted)
 				require.NoError(t, err)
 
@@ -161,7 +168,8 @@ func TestF5_MiddlewaresWithoutTheRouterPassTheTenantOn(t *testing.T) {
 func TestF5_BatchDoesNotMixTenants(t *testing.T) {
 	for second, common := range map[string]string{"A": "A", "B": "", "": ""} {
 		synctest.Test(t, func(t *testing.T) {
-			b, queue := newBench(t), make(fake.Subscriber, 2)
+			b := newBench(t)
+			queue := make(fake.Subscriber, 2)
 			queue <- ofTenant("a", "A")
 			queue <- ofTenant("b", second)
 			subscriber := router.Configure(queue, router.SubscriberConfig{IdempotencyKey: tenantInMetadata})
@@ -186,7 +194,8 @@ func TestF5_BatchDoesNotMixTenants(t *testing.T) {
 func TestF5_ErrorReplyInheritsTheTenant(t *testing.T) {
 	for _, mode := range []router.Mode{router.Transactional, router.Leased} {
 		synctest.Test(t, func(t *testing.T) {
-			b, command := newBench(t), ofTenant("command", "A")
+			b := newBench(t)
+			command := ofTenant("command", "A")
 			command.Metadata.Set("_watermill_requestreply_op_id", "1")
 			subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{Mode: mode, IdempotencyKey: tenantInMetadata})
 			b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
@@ -236,7 +245,8 @@ func TestF5_MiddlewareMessageInheritsTheTenantAfterTheHandler(t *testing.T) {
 
 func TestF5_InheritingATenantChangesNeitherTheMessageNorItsDuplicates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, reused := newBench(t), message.NewMessage("reused", nil)
+		b := newBench(t)
+		reused := message.NewMessage("reused", nil)
 		subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{IdempotencyKey: tenantInMetadata})
 		b.AddHandler("h", "in", subscriber, "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			out := message.NewMessage(msg.UUID, nil)

@@ -88,7 +88,8 @@ func TestC12_CorrelationIDReachesOutgoingMessages(t *testing.T) {
 
 func TestC12_HandlerSetsTheCorrelationID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, out := newBench(t), message.NewMessage("out", nil)
+		b := newBench(t)
+		out := message.NewMessage("out", nil)
 		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			wm.SetCorrelationID("late", msg)
 			return message.Messages{out}, nil
@@ -118,9 +119,11 @@ func TestC12_BatchDoesNotMixCorrelationIDs(t *testing.T) {
 
 func TestOptionsOfAFailedRunDoNotReachTheRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, runs := newBench(t, func(c *router.Config) { c.Retry.Tries = 2 }), 0
+		b := newBench(t, func(c *router.Config) { c.Retry.Tries = 2 })
+		runs := 0
 		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				outboxstore.SetOrderingKey(msg, "failed run")
 				return nil, errPlanned
 			}

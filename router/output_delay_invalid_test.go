@@ -37,10 +37,12 @@ func TestC5_AcceptedMessageWithAnUnreadableNewDelayIsNotPublished(t *testing.T) 
 }
 
 func TestC5_AcceptWritesNothingIfADelayIsUnreadable(t *testing.T) {
-	plain, delayed := t.Context(), delay.WithContext(t.Context(), unreadableDelay())
+	plain := t.Context()
+	delayed := delay.WithContext(t.Context(), unreadableDelay())
 	for name, c := range map[string]struct{ call, message context.Context }{"call": {delayed, plain}, "message": {plain, delayed}} {
 		t.Run(name, func(t *testing.T) {
-			b, valid := newBench(t), acceptedBy("a", message.NewMessage("1", nil))
+			b := newBench(t)
+			valid := acceptedBy("a", message.NewMessage("1", nil))
 			valid.DueAt = time.Now()
 			require.NoError(t, b.cfg.UnitOfWork.Do(c.call, func(ctx context.Context) error {
 				_, err := b.inbox.Accept(ctx, valid, acceptedBy("a", message.NewMessageWithContext(c.message, "2", nil)))

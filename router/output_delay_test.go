@@ -20,7 +20,8 @@ import (
 
 // delayHours runs the router as outgoing does, and returns the delay of each outgoing message in hours.
 func (b *bench) delayHours(t *testing.T, messages ...*message.Message) map[string]int {
-	began, hours := time.Now(), map[string]int{}
+	began := time.Now()
+	hours := map[string]int{}
 	for id, e := range b.outgoing(t, messages...) {
 		hours[id] = int(e.DueAt.Sub(began).Round(time.Hour).Hours())
 	}
@@ -65,7 +66,8 @@ func TestC5_DelaysOfOutgoingMessages(t *testing.T) {
 	})
 	t.Run("batch handler", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			b, queue := newBench(t), make(fake.Subscriber, 2)
+			b := newBench(t)
+			queue := make(fake.Subscriber, 2)
 			queue <- message.NewMessage("1", nil)
 			queue <- message.NewMessage("2", nil)
 			b.AddMiddleware(delayIncoming)
@@ -82,10 +84,12 @@ func TestC5_DefaultDelayOfTheHandlersPublisher(t *testing.T) {
 	for _, how := range []string{"router", "embedded"} {
 		t.Run(how, func(t *testing.T) {
 			inEachMode(t, func(t *testing.T, cfg router.SubscriberConfig) {
-				b, calls := newBench(t), 0
+				b := newBench(t)
+				calls := 0
 				publisher, err := delay.NewPublisher(b.broker, delay.PublisherConfig{
 					DefaultDelayGenerator: func(p delay.DefaultDelayGeneratorParams) (delay.Delay, error) {
-						if calls++; calls == 1 || p.Topic != "out" { // the failed delivery is retried
+						calls++
+						if calls == 1 || p.Topic != "out" { // the failed delivery is retried
 							return delay.Delay{}, errPlanned
 						}
 						return delay.For(5 * time.Hour), nil
@@ -132,7 +136,8 @@ func TestC5_DelayOnError(t *testing.T) {
 	errPoison := errors.New("poison")
 	onError := wm.DelayOnError{InitialInterval: time.Hour, MaxInterval: time.Hour, Multiplier: 2}
 	inEachMode(t, func(t *testing.T, cfg router.SubscriberConfig) {
-		b, failed := newBench(t, func(c *router.Config) { c.Retry.Tries = 2 }), false
+		b := newBench(t, func(c *router.Config) { c.Retry.Tries = 2 })
+		failed := false
 		poison, err := wm.PoisonQueueWithFilter(b.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true}), "poison", func(err error) bool {
 			return errors.Is(err, errPoison)
 		})

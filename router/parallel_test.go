@@ -25,7 +25,8 @@ type competing struct {
 func (c *competing) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.subscriptions++; c.subscriptions == c.refuse {
+	c.subscriptions++
+	if c.subscriptions == c.refuse {
 		return nil, errPlanned
 	}
 	out := make(chan *message.Message)
@@ -64,7 +65,8 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			broker := &competing{queue: make(chan string, 100)}
 			b := newBench(t)
-			begun, finish := make(chan string, 100), make(chan bool)
+			begun := make(chan string, 100)
+			finish := make(chan bool)
 			b.AddConsumerHandler("h", "in", wrap(broker), func(msg *message.Message) error {
 				begun <- msg.UUID
 				<-finish
@@ -107,7 +109,8 @@ func (w wide) WithInFlight(n int) message.Subscriber {
 
 // Parallel subscribes only once if the subscriber natively supports many messages in flight.
 func TestParallelWindow(t *testing.T) {
-	in, asked := make(chan *message.Message), make(chan int, 1)
+	in := make(chan *message.Message)
+	asked := make(chan int, 1)
 	b := newBench(t)
 	b.AddConsumerHandler("h", "in", router.Parallel(wide{in, asked}, 7), nothing)
 	require.Equal(t, 7, receive(t, asked))
@@ -132,7 +135,8 @@ func (r roomy) WithBatches(n int) message.Subscriber {
 
 // A batch handler passes its batch size to the subscriber, even through Configure.
 func TestBatchWindow(t *testing.T) {
-	in, asked := make(chan *message.Message), make(chan int, 2)
+	in := make(chan *message.Message)
+	asked := make(chan int, 2)
 	b := newBench(t)
 	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
 	b.AddBatchHandler("default", "in", roomy{in, asked}, router.BatchConfig{}, batch)

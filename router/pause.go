@@ -22,7 +22,9 @@ func (r *Router) watchPauses(ctx context.Context) error {
 	if r.store.pauses == nil {
 		return nil
 	}
-	warned, logged := r.store.pauses.Last().Unsupported != nil, map[string]bool{} // check has logged that
+	// check has logged that
+	warned := r.store.pauses.Last().Unsupported != nil
+	logged := map[string]bool{}
 	for timeutil.Sleep(ctx, pauses.MaxAge) {
 		now := r.readPauses(ctx)
 		if now.Unsupported != nil && !warned {
@@ -130,10 +132,11 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	}
 	switch s := transport.SuspensionIn(d.Context); {
 	case p.transport.Requeue != nil:
-		plan.Safe = plan.Safe || s != nil && s.Safe
+		plan.Safe = plan.Safe || (s != nil && s.Safe)
 	case p.nackDiscards():
 		// watermill-amqp nacks an unsettled message when it closes, so only storing keeps the message.
-		plan.Hold, plan.StoreBeforeNack = 0, hasQueue
+		plan.Hold = 0
+		plan.StoreBeforeNack = hasQueue
 	case !plan.Safe && p.inbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
 		// Each nack could count toward a delivery limit. If the broker redelivers the unsettled
 		// message, the inbox skips the duplicate.
@@ -159,7 +162,8 @@ func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bo
 
 // offerSuspension implements [transport.Handshake.OnSuspension].
 func (s *subscription) offerSuspension() (paused func() bool) {
-	cache, spec := s.router.store.pauses, &s.request.spec
+	cache := s.router.store.pauses
+	spec := &s.request.spec
 	if cache == nil || s.request.done.Load() {
 		return nil
 	}

@@ -98,18 +98,22 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	p.outbox, p.reasons.outbox = enabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
 	switch {
 	case spec.batch != nil:
-		p.mode, p.batchSize = execBatch, cmp.Or(spec.batch.MaxMessages, middleware.DefaultBatch)
+		p.batchSize = cmp.Or(spec.batch.MaxMessages, middleware.DefaultBatch)
+		p.mode = execBatch
 	case spec.cfg.Mode == Leased:
 		p.mode = execLeased
 	// Messages can share a transaction only with the inbox: after the transaction fails, only the
 	// inbox rows show which of its messages are still unprocessed.
 	case spec.cfg.Batch > 1 && p.inbox:
-		p.mode, p.batchSize = execShared, spec.cfg.Batch
+		p.mode = execShared
+		p.batchSize = spec.cfg.Batch
 	}
 	p.isolation = p.chooseIsolation(cfg.UnitOfWork)
-	p.ordering, p.reasons.ordering = traits.Ordering, traits.OrderingReason
+	p.ordering = traits.Ordering
+	p.reasons.ordering = traits.OrderingReason
 	if spec.cfg.Ordered != Auto {
-		p.ordering, p.reasons.ordering = transport.Unordered, "SubscriberConfig.Ordered"
+		p.ordering = transport.Unordered
+		p.reasons.ordering = "SubscriberConfig.Ordered"
 		if spec.cfg.Ordered == On {
 			p.ordering = transport.Ordered
 		}
@@ -122,9 +126,11 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 
 	p.onFailure = p.onBackoff
 	if cfg.DeadLetter.Topic != "" {
-		p.onFailure, p.reasons.onFailure = failTopic, "Config.DeadLetter"
+		p.onFailure = failTopic
+		p.reasons.onFailure = "Config.DeadLetter"
 	} else if p.backsOff() && len(p.storedPolicy.Pauses) == 0 {
-		p.onFailure, p.reasons.onFailure = failNack, "Retry.Pauses is empty, or Retry.MaxAttempts is set without Retry.Pauses"
+		p.onFailure = failNack
+		p.reasons.onFailure = "Retry.Pauses is empty, or Retry.MaxAttempts is set without Retry.Pauses"
 	}
 	return p
 }
@@ -154,7 +160,7 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 		return "EnableAccepted is off"
 	case store.acceptor == nil:
 		return "the inbox store cannot deliver stored messages"
-	case !slices.ContainsFunc(spec.subscribers, isConfigured) || spec.name == "" && spec.cfg.Consumer == "":
+	case !slices.ContainsFunc(spec.subscribers, isConfigured) || (spec.name == "" && spec.cfg.Consumer == ""):
 		return "the router cannot discover the handler's name or subscriber"
 	}
 	return ""
@@ -220,14 +226,17 @@ func (p *plan) resolvePolicies(cfg Config) {
 	const year = 365 * 24 * time.Hour
 	p.brokerPolicy = middleware.RetryPolicy{MaxAttempts: p.retry.MaxAttempts, CountBeforeStart: p.retry.CountBeforeStart, Hold: p.holdLimit()}
 	policy := p.brokerPolicy
-	policy.Pauses, policy.Longest, policy.Hold = p.retry.backoff(cfg.Retention), year, p.transport.HoldLimit
+	policy.Pauses = p.retry.backoff(cfg.Retention)
+	policy.Longest = year
+	policy.Hold = p.transport.HoldLimit
 	if cfg.Retention.Processed > 0 { // a later retry could no longer be deduplicated
 		policy.Longest = min(year, cfg.Retention.Processed/2)
 	}
 	if p.spec.cfg.Joiner != nil {
 		policy.Hold = min(cmp.Or(policy.Hold, transport.TransactionHold), transport.TransactionHold)
 	}
-	if policy.Aside = p.onBackoff == failStore; policy.Aside && p.retry.Aside == Auto {
+	policy.Aside = p.onBackoff == failStore
+	if policy.Aside && p.retry.Aside == Auto {
 		policy.Crowded = alwaysCrowded
 	}
 	if p.receivesStored && p.backsOff() {
@@ -236,7 +245,9 @@ func (p *plan) resolvePolicies(cfg Config) {
 	p.storedPolicy = policy
 	p.storedPolicy.Aside = true // the message is already in the inbox
 
-	if p.reasons.backoff = "Retry.Pauses"; p.retry.Pauses == nil && p.retry.MaxAttempts == 0 {
-		p.reasons.backoff, p.acceptedBackoff = "the default", acceptedBackoff(cfg.Accepted)
+	p.reasons.backoff = "Retry.Pauses"
+	if p.retry.Pauses == nil && p.retry.MaxAttempts == 0 {
+		p.acceptedBackoff = acceptedBackoff(cfg.Accepted)
+		p.reasons.backoff = "the default"
 	}
 }

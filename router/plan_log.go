@@ -29,11 +29,15 @@ import (
 //   - max_attempts is a number of failed deliveries, "unlimited" or "set by the broker".
 //   - accepted_backoff appears only if accepted messages have another schedule than the broker's.
 func (p *plan) logFields() watermill.LogFields {
-	policy, attempts, concurrency := p.brokerPolicy, "unlimited", "unknown"
+	policy := p.brokerPolicy
+	attempts := "unlimited"
+	concurrency := "unknown"
 	backoffReason := p.reasons.backoff
 	if p.transport.Inbox {
-		if policy = p.storedPolicy; p.usesAcceptedBackoff() {
-			policy.Pauses, backoffReason = p.acceptedBackoff, "Config.Accepted.MinRetry or MaxRetry"
+		policy = p.storedPolicy
+		if p.usesAcceptedBackoff() {
+			policy.Pauses = p.acceptedBackoff
+			backoffReason = "Config.Accepted.MinRetry or MaxRetry"
 		}
 	}
 	if p.onFailure == failTopic {
@@ -65,14 +69,18 @@ func (p *plan) logFields() watermill.LogFields {
 	}
 	switch {
 	case p.transport.Records && p.spec.cfg.OrderingKey != nil:
-		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey"
+		fields["ordering"] = "by_key"
+		fields["ordering_reason"] = "SubscriberConfig.OrderingKey"
 	case p.transport.Records && p.ordering == transport.Ordered && !p.ordersPartitions():
-		fields["ordering"], fields["ordering_reason"] = "by_key", "the record's key"
+		fields["ordering"] = "by_key"
+		fields["ordering_reason"] = "the record's key"
 	case p.byKey && !p.transport.Records:
-		fields["ordering"], fields["ordering_reason"] = "by_key", "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
+		fields["ordering"] = "by_key"
+		fields["ordering_reason"] = "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
 	}
 	if len(policy.Pauses) > 0 {
-		fields["backoff"], fields["backoff_reason"] = fmt.Sprint(policy.Pauses), backoffReason
+		fields["backoff"] = fmt.Sprint(policy.Pauses)
+		fields["backoff_reason"] = backoffReason
 	}
 	if p.usesAcceptedBackoff() && !p.transport.Inbox {
 		fields["accepted_backoff"] = fmt.Sprint(p.acceptedBackoff)
@@ -98,7 +106,8 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 			all = append(all, notice{line, fields.Add(watermill.LogFields{"consumer": p.name, "topic": p.spec.topic})})
 		}
 	}
-	spec, inboxOff := p.spec, cfg.Inbox != nil && !p.inbox
+	spec := p.spec
+	inboxOff := cfg.Inbox != nil && !p.inbox
 	add(inboxOff && p.transport.InProcess,
 		logInboxOffInProcess, nil)
 	add(inboxOff && !p.transport.InProcess,
@@ -120,7 +129,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(shortened != nil, logScheduleShortened, shortened)
 
 	add(p.onFailure == failStore && p.doubtsOrdering(), logOrderingUnknown, nil)
-	add(p.onFailure == failHoldUntilConcurrent && (p.transport.InFlight == 1 || p.transport.WrapsUnordered && !p.transport.Concurrent) && spec.cfg.OrderingKey == nil,
+	add(p.onFailure == failHoldUntilConcurrent && (p.transport.InFlight == 1 || (p.transport.WrapsUnordered && !p.transport.Concurrent)) && spec.cfg.OrderingKey == nil,
 		logQueueBlocks, nil)
 	add(p.ordering == transport.Ordered && p.transport.Concurrent && !p.transport.Grouped && !p.byKey,
 		logOrderedButConcurrent, nil)
@@ -139,7 +148,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	}
 
 	add(spec.cfg.Batch > 1 && !p.inbox, logBatchWithoutInbox, nil)
-	add(p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize || p.onePerPartition() && p.batchSize > 1,
+	add((p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize) || (p.onePerPartition() && p.batchSize > 1),
 		logFewInFlight, p.inFlightAdvice())
 	if !p.outbox && spec.publishTopic != "" {
 		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
@@ -153,7 +162,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	if err != nil {
 		add(true, transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
 	}
-	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || !spec.wrapped && spec.publishTopic != ""),
+	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || (!spec.wrapped && spec.publishTopic != "")),
 		logNoForwarder, nil)
 	if p.outbox && spec.publishTopic != "" {
 		target := routeOf(routes, spec.publishTopic)
@@ -167,7 +176,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 }
 
 func (p *plan) usesAcceptedBackoff() bool {
-	return p.acceptedBackoff != nil && (p.receivesStored || p.inbox && p.transport.Inbox)
+	return p.acceptedBackoff != nil && (p.receivesStored || (p.inbox && p.transport.Inbox))
 }
 
 // shortenedSchedule returns the fields of logScheduleShortened, or nil if that warning does not apply.
@@ -182,7 +191,8 @@ func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
 			"remedy":  "To retry first, remove Config.DeadLetter, and publish to the topic from OnDead; see docs/retries.md#dead-letter-topic-or-exchange.",
 		}
 	}
-	actual, usual := totalDelay(p.acceptedBackoff), totalDelay(p.storedPolicy.Pauses)
+	actual := totalDelay(p.acceptedBackoff)
+	usual := totalDelay(p.storedPolicy.Pauses)
 	if !p.usesAcceptedBackoff() || actual >= usual {
 		return nil
 	}
@@ -219,13 +229,15 @@ func (p *plan) doubtsOrdering() bool {
 }
 
 func (p *plan) onePerPartition() bool {
-	return p.transport.Partitioned || p.transport.Records && p.ordersPartitions()
+	return p.transport.Partitioned || (p.transport.Records && p.ordersPartitions())
 }
 
 func (p *plan) inFlightAdvice() watermill.LogFields {
-	enough, setting := 4*p.batchSize, "SubscriberConfig.Batch"
+	enough := 4 * p.batchSize
+	setting := "SubscriberConfig.Batch"
 	if p.mode == execBatch {
-		enough, setting = 2*p.batchSize, "BatchConfig.MaxMessages"
+		enough = 2 * p.batchSize
+		setting = "BatchConfig.MaxMessages"
 	}
 	if p.onePerPartition() {
 		return watermill.LogFields{

@@ -49,7 +49,8 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				reader := sdkmetric.NewManualReader()
 				b := newBench(t, func(cfg *router.Config) {
-					cfg.Service, cfg.MeterProvider = c.service, sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
+					cfg.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
+					cfg.Service = c.service
 				})
 				stored, err := inboxstore.NewSubscriber(b.inbox, inboxstore.SubscriberConfig{Consumer: c.consumer})
 				require.NoError(t, err)

@@ -31,7 +31,8 @@ type setup struct {
 
 func (s setup) resolve(t *testing.T) (plan, []string) {
 	cfg := s.router
-	if cfg.UnitOfWork = uow.NewMemory(); !s.noInbox {
+	cfg.UnitOfWork = uow.NewMemory()
+	if !s.noInbox {
 		cfg.Inbox = inboxstore.NewMemory(cfg.UnitOfWork)
 	}
 	if s.opaque {
@@ -179,7 +180,9 @@ func TestB6_ResolveShortenedSchedule(t *testing.T) {
 	accepted := func(low, high time.Duration) Config {
 		return Config{Accepted: inboxstore.SubscriberConfig{MinRetry: low, MaxRetry: high}}
 	}
-	short, topic, minute := accepted(time.Second, 0), DeadLetter{Topic: "dead"}, Retry{Pauses: []time.Duration{time.Minute}}
+	short := accepted(time.Second, 0)
+	topic := DeadLetter{Topic: "dead"}
+	minute := Retry{Pauses: []time.Duration{time.Minute}}
 	both := Config{DeadLetter: topic, Retry: minute}
 	for name, test := range map[string]struct {
 		setup   setup

@@ -40,7 +40,8 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 	for spare, want := range map[int]int{0: 9, 4: 6, 50: 1, -1: 10} {
 		t.Run(fmt.Sprint("SpareConnections ", spare), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				db, finish := openPool(t, 10), make(chan struct{})
+				db := openPool(t, 10)
+				finish := make(chan struct{})
 				var ran atomic.Int64
 				benches := []*bench{pooledBench(t, db, spare), pooledBench(t, db, spare)}
 				for _, b := range benches {
@@ -68,7 +69,9 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 // Some transports cannot redeliver a message after a restart, so a graceful shutdown handles it first.
 func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	b := pooledBench(t, openPool(t, 2), 0)
-	arrived, running, finish := make(chan string, 3), make(chan string, 3), make(chan struct{})
+	arrived := make(chan string, 3)
+	running := make(chan string, 3)
+	finish := make(chan struct{})
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			arrived <- msg.UUID
@@ -117,7 +120,8 @@ func takingTime(takes time.Duration, done *atomic.Int64) message.NoPublishHandle
 
 // timedBench has a Timeout middleware of 10 s, and a handler that takes the given time.
 func timedBench(t *testing.T, size int, takes time.Duration, cfg router.SubscriberConfig) (b *bench, store *inboxstore.Memory, done *atomic.Int64) {
-	b, done = pooledBench(t, openPool(t, size), 0), &atomic.Int64{}
+	b = pooledBench(t, openPool(t, size), 0)
+	done = &atomic.Int64{}
 	b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 	b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), cfg), takingTime(takes, done))
 	b.start(t, t.Context())
@@ -200,7 +204,8 @@ func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMid
 // On a pool of one, background work waits for any slow handler.
 func TestA24_SlowHandlerOnAPoolOfOneIsNotAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, finish := pooledBench(t, openPool(t, 1), 0), make(chan struct{})
+		b := pooledBench(t, openPool(t, 1), 0)
+		finish := make(chan struct{})
 		defer close(finish)
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error { <-finish; return nil })
 		b.start(t, t.Context())

@@ -29,7 +29,11 @@ func (p *recoveringPublisher) Publish(string, ...*message.Message) error {
 func TestE12_DirectPublishErrorsAreSummarized(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const messages = 40
-		b, publisher := newBench(t, func(c *router.Config) { c.EnableInbox, c.EnableOutbox = router.Off, router.Off }), new(recoveringPublisher)
+		b := newBench(t, func(c *router.Config) {
+			c.EnableInbox = router.Off
+			c.EnableOutbox = router.Off
+		})
+		publisher := new(recoveringPublisher)
 		publisher.failures.Store(messages)
 		b.AddHandler("h", "in", b.subscriber(), "out", publisher, func(msg *message.Message) ([]*message.Message, error) {
 			return []*message.Message{message.NewMessage("output-"+msg.UUID, nil)}, nil

@@ -36,10 +36,14 @@ func (p *purgedOutbox) Purge(context.Context, outboxstore.PurgePolicy) (int64, e
 func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 	for _, subscriber := range []router.Switch{router.On, router.Auto} {
 		t.Run(subscriber.String(), func(t *testing.T) {
-			inbox, outbox := &purgedInbox{}, &purgedOutbox{}
+			inbox := &purgedInbox{}
+			outbox := &purgedOutbox{}
 			b := newBench(t, func(c *router.Config) {
 				inbox.Memory, outbox.Memory = c.Inbox.(*inboxstore.Memory), c.Outbox.(*outboxstore.Memory)
-				c.Inbox, c.Outbox, c.EnableInbox, c.Retention.Every = inbox, outbox, router.Off, time.Millisecond
+				c.Inbox = inbox
+				c.Outbox = outbox
+				c.EnableInbox = router.Off
+				c.Retention.Every = time.Millisecond
 			})
 			b.AddConsumerHandler("billing", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: subscriber}), nothing)
 			b.start(t, t.Context())
@@ -67,7 +71,9 @@ func TestC11_LongInboxPurgeDoesNotDelayTheOutbox(t *testing.T) {
 	outbox := &purgedOutbox{}
 	b := newBench(t, func(c *router.Config) {
 		outbox.Memory = c.Outbox.(*outboxstore.Memory)
-		c.Inbox, c.Outbox, c.Retention.Every = endlessInbox{c.Inbox.(*inboxstore.Memory)}, outbox, time.Millisecond
+		c.Inbox = endlessInbox{c.Inbox.(*inboxstore.Memory)}
+		c.Outbox = outbox
+		c.Retention.Every = time.Millisecond
 	})
 	b.start(t, t.Context())
 	require.Eventually(t, func() bool { return outbox.purges.Load() >= 3 }, wait, time.Millisecond)

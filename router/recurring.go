@@ -111,8 +111,10 @@ func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recur
 	_, inMemory := unwrap.As[*outboxstore.Memory](c.Outbox)
 	for _, r := range c.Recurring {
 		s, _ := r.schedule()
-		s.Outbox, s.Logger = c.Outbox, logger.With(watermill.LogFields{"schedule": s.Name})
-		s.Service, s.NewService = c.Service, c.NewService
+		s.Logger = logger.With(watermill.LogFields{"schedule": s.Name})
+		s.Outbox = c.Outbox
+		s.Service = c.Service
+		s.NewService = c.NewService
 		if inMemory || c.UnitOfWork.Dialect().Name == "memory" {
 			s.Store = recurring.InMemory(c.UnitOfWork, s.Name)
 		} else {

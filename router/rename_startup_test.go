@@ -40,7 +40,8 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 	}
 
 	// Watermill starts the handlers in random order. The first gets a message, and the second fails.
-	failing, in := release("shop", inboxstore.New(work)), make(chan *message.Message)
+	failing := release("shop", inboxstore.New(work))
+	in := make(chan *message.Message)
 	var subscriptions atomic.Int64
 	for _, name := range []string{"billing", "shipping"} {
 		failing.AddConsumerHandler(name, name, fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
@@ -63,7 +64,8 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 		b := release(service, store)
 		var messages []*message.Message
 		for _, name := range []string{"billing", "shipping"} {
-			in, msg := make(chan *message.Message, 1), message.NewMessage("a", nil)
+			in := make(chan *message.Message, 1)
+			msg := message.NewMessage("a", nil)
 			in <- msg
 			messages = append(messages, msg)
 			b.AddConsumerHandler(name, name, fake.Subscriber(in), handle)

@@ -21,7 +21,8 @@ type rescuingSubscriber struct {
 }
 
 func (s *rescuingSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	s.ctx, s.rescue = ctx, transport.OfferRescue(ctx)
+	s.rescue = transport.OfferRescue(ctx)
+	s.ctx = ctx
 	context.AfterFunc(ctx, func() { close(s.out) })
 	return s.out, nil
 }
@@ -39,14 +40,16 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, s := newBench(t), &rescuingSubscriber{out: make(chan *message.Message)}
+				b := newBench(t)
+				s := &rescuingSubscriber{out: make(chan *message.Message)}
 				b.AddConsumerHandler("billing", "orders", s, func(*message.Message) error {
 					t.Error("the handler ran during the shutdown")
 					return nil
 				})
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				stopped, began := b.start(t, ctx), time.Now()
+				stopped := b.start(t, ctx)
+				began := time.Now()
 				if c.byClose {
 					go func() { _ = b.Close() }()
 				} else {

@@ -80,7 +80,8 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 // B6: a RetryAfter error overrides the configured retry delay.
 func TestB6_RetryAfter(t *testing.T) {
 	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Retry.Tries = 3 })
-	in, runs := make(chan *message.Message), newRuns("m", map[string]int{"m": 1})
+	in := make(chan *message.Message)
+	runs := newRuns("m", map[string]int{"m": 1})
 	runs.err = errors.Join(errPlanned, backoff.RetryAfter(1))
 	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), runs.handle)
 	stopped := b.start(t, t.Context())
@@ -174,7 +175,10 @@ func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	for _, text := range []string{"Retry.Pauses[1] must be positive, got -1s", "Retry.Pauses[2] (100h0m0s) must be less than half of Retention.Processed (168h0m0s)", "Retry.Aside must be router.Auto, router.On or router.Off, got 7"} {
 		require.ErrorContains(t, err, text)
 	}
-	b = prepareBench(pauses(2*time.Hour), func(c *router.Config) { c.Retention.Processed, c.Retention.Dead = -1, time.Hour })
+	b = prepareBench(pauses(2*time.Hour), func(c *router.Config) {
+		c.Retention.Processed = -1
+		c.Retention.Dead = time.Hour
+	})
 	_, err = router.New(b.cfg, nil)
 	require.ErrorContains(t, err, "Retry.Pauses[0] (2h0m0s) must be less than half of Retention.Dead (1h0m0s)")
 	own := newBench(t)
@@ -189,9 +193,15 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 		router func(*router.Config)
 		own    router.SubscriberConfig
 	}{
-		"Retry.Pauses is set, but Inbox is nil":                                                     {router: func(c *router.Config) { c.Inbox, c.Retry.Pauses = nil, []time.Duration{1} }},
-		"NewService is set, but Service is empty":                                                   {router: func(c *router.Config) { c.NewService = true }},
-		"MaxAttempts is 2, so only the first 1 of the 3 Pauses":                                     {router: func(c *router.Config) { c.Retry.MaxAttempts, c.Retry.Pauses = 2, []time.Duration{1, 1, 1} }},
+		"Retry.Pauses is set, but Inbox is nil": {router: func(c *router.Config) {
+			c.Inbox = nil
+			c.Retry.Pauses = []time.Duration{1}
+		}},
+		"NewService is set, but Service is empty": {router: func(c *router.Config) { c.NewService = true }},
+		"MaxAttempts is 2, so only the first 1 of the 3 Pauses": {router: func(c *router.Config) {
+			c.Retry.MaxAttempts = 2
+			c.Retry.Pauses = []time.Duration{1, 1, 1}
+		}},
 		"SubscriberConfig.OrderingKey requires an inbox":                                            {router: func(c *router.Config) { c.EnableInbox = router.Off }, own: router.SubscriberConfig{OrderingKey: key}},
 		"SubscriberConfig.OrderingKey is set, but EnableAccepted":                                   {own: router.SubscriberConfig{OrderingKey: key, EnableAccepted: router.Off}},
 		"SubscriberConfig.Retry.Aside is set, but EnableAccepted":                                   {own: router.SubscriberConfig{Retry: router.Retry{Aside: router.On}, EnableAccepted: router.Off}},
@@ -200,8 +210,10 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 		"SubscriberConfig.OrderingKey requires a backoff schedule":                                  {own: router.SubscriberConfig{OrderingKey: key, Retry: router.Retry{MaxAttempts: 2}}},
 	} {
 		b := prepareBench(func(c *router.Config) {
-			if c.Retry.Tries = 1; c.Inbox != nil && c.Outbox != nil {
-				c.Outbox, c.Publisher = nil, nil
+			c.Retry.Tries = 1
+			if c.Inbox != nil && c.Outbox != nil {
+				c.Outbox = nil
+				c.Publisher = nil
 			}
 		})
 		if c.router != nil {
@@ -226,7 +238,8 @@ func TestB6_DefaultPauses(t *testing.T) {
 		r, err := router.New(router.Config{Inbox: inbox}, nil)
 		require.NoError(t, err)
 		in := make(chan *message.Message)
-		poison, others := 0, 0
+		poison := 0
+		others := 0
 		var mu sync.Mutex
 		r.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(msg *message.Message) error {
 			mu.Lock()

@@ -39,7 +39,7 @@ func (r *runs) handle(msg *message.Message) error {
 	defer r.mu.Unlock()
 	r.order = append(r.order, msg.UUID)
 	left, fails := r.fails[msg.UUID]
-	if left > 0 || fails && slices.ContainsFunc(r.after, func(id string) bool { return !slices.Contains(r.order, id) }) {
+	if left > 0 || (fails && slices.ContainsFunc(r.after, func(id string) bool { return !slices.Contains(r.order, id) })) {
 		r.fails[msg.UUID] = max(left-1, 0)
 		return r.err
 	}
@@ -69,7 +69,8 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 	for _, mode := range []string{"transactional", "leased", "batch"} {
 		t.Run(mode, func(t *testing.T) {
 			b := newBench(t, manyPauses)
-			in, runs := make(chan *message.Message), newRuns("fails", map[string]int{"fails": 2})
+			in := make(chan *message.Message)
+			runs := newRuns("fails", map[string]int{"fails": 2})
 			runs.after = []string{"a", "b"}
 			var subscriber message.Subscriber = fake.Subscriber(in)
 			switch mode {
@@ -117,7 +118,8 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 	for _, aside := range []router.Switch{router.Auto, router.Off} {
 		t.Run(aside.String(), func(t *testing.T) {
 			b := newBench(t, pauses(20*time.Millisecond, time.Millisecond, 300*time.Millisecond), func(c *router.Config) { c.Retry.Aside = aside })
-			p, runs := fake.NewPartition("a", "b", "c"), newRuns("c", map[string]int{"a": 3})
+			p := fake.NewPartition("a", "b", "c")
+			runs := newRuns("c", map[string]int{"a": 3})
 			b.AddConsumerHandler("h", "in", p, runs.handle)
 			stopped := b.start(t, t.Context())
 			receive(t, runs.done)
@@ -132,7 +134,8 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 // B6: with Retry.Aside on, a failed message waits in the inbox even if the subscriber delivers one message at a time.
 func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 	b := newBench(t, manyPauses, func(c *router.Config) { c.Retry.Aside = router.On })
-	p, runs := fake.NewPartition("a", "b", "c"), newRuns("a", map[string]int{"a": 3})
+	p := fake.NewPartition("a", "b", "c")
+	runs := newRuns("a", map[string]int{"a": 3})
 	runs.after = []string{"b", "c"}
 	b.AddConsumerHandler("h", "in", p, runs.handle)
 	stopped := b.start(t, t.Context())
@@ -145,10 +148,12 @@ func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 // B6: a message that waits in place for its retry moves to the inbox as soon as the subscriber delivers another message.
 func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 	b := newBench(t, pauses(time.Hour))
-	in, runs := make(chan *message.Message), newRuns("b", map[string]int{"a": 1})
+	in := make(chan *message.Message)
+	runs := newRuns("b", map[string]int{"a": 1})
 	b.AddConsumerHandler("h", "in", fake.Subscriber(in), runs.handle)
 	stopped := b.start(t, t.Context())
-	first, second := message.NewMessage("a", nil), message.NewMessage("b", nil)
+	first := message.NewMessage("a", nil)
+	second := message.NewMessage("b", nil)
 	in <- first
 	require.Eventually(t, func() bool { return len(runs.got()) == 1 }, wait, time.Millisecond)
 	in <- second
@@ -164,11 +169,13 @@ func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 // B6: each retry receives the original payload, even if the handler modified it in place.
 func TestB6_PayloadThatAHandlerChangesInItsPlace(t *testing.T) {
 	b := newBench(t, pauses(time.Millisecond, time.Millisecond), func(c *router.Config) { c.Retry.Tries = 2 })
-	got, runs := make(chan string, 10), 0
+	got := make(chan string, 10)
+	runs := 0
 	b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(msg *message.Message) error {
 		got <- string(msg.Payload)
 		clear(msg.Payload)
-		if runs++; runs < 6 {
+		runs++
+		if runs < 6 {
 			return errPlanned
 		}
 		return nil

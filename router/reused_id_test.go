@@ -126,7 +126,10 @@ func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
 
 func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 	db, store, tables := strictTables(t)
-	b := newBench(t, strict(), withInbox, tables, func(c *router.Config) { c.Retry.Pauses, c.Retry.MaxAttempts = []time.Duration{}, 1 })
+	b := newBench(t, strict(), withInbox, tables, func(c *router.Config) {
+		c.Retry.Pauses = []time.Duration{}
+		c.Retry.MaxAttempts = 1
+	})
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", broker, func(msg *message.Message) error {
 		if string(msg.Payload) == "broken" {
@@ -156,7 +159,8 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 // Strict must not store that duplicate as a reused ID.
 func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, release := newBench(t, strict(), withInbox), make(chan struct{})
+		b := newBench(t, strict(), withInbox)
+		release := make(chan struct{})
 		var arrived atomic.Int32
 		source := make(fake.Subscriber)
 		b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), nothing).
@@ -199,7 +203,9 @@ func decoding(source fake.Subscriber) message.Subscriber {
 
 func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	db, store, tables := strictTables(t)
-	b, source, handled := newBench(t, strict(), tables), make(fake.Subscriber), make(chan string, 10)
+	b := newBench(t, strict(), tables)
+	source := make(fake.Subscriber)
+	handled := make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.start(t, t.Context())
 	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
@@ -215,7 +221,9 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 
 func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	db, store, tables := strictTables(t)
-	b, source, handled := newBench(t, strict(), tables), make(fake.Subscriber), make(chan string, 10)
+	b := newBench(t, strict(), tables)
+	source := make(fake.Subscriber)
+	handled := make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.AddSubscriberDecorators(fake.Split(func(msg *message.Message) []*message.Message {
 		copied := msg.Copy()
@@ -284,7 +292,8 @@ func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {
 
 func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
 	db, store, tables := strictTables(t)
-	b, handled := newBench(t, strict(), withInbox, tables), make(chan string, 10)
+	b := newBench(t, strict(), withInbox, tables)
+	handled := make(chan string, 10)
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			msg.UUID = "unwrapped"

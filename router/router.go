@@ -272,7 +272,8 @@ func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFu
 	} else if !hasFunction {
 		own.missing = "function"
 	}
-	if spec.missing = own.missing; !r.used.Load() { // otherwise it is checked when it subscribes
+	spec.missing = own.missing
+	if !r.used.Load() { // otherwise it is checked when it subscribes
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.registered = append(r.registered, spec)

@@ -143,8 +143,10 @@ func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
 // if several subscribers or publishers close one shared client.
 func (r *Router) release() error {
 	r.mu.Lock()
-	subscribers, closePublishers := r.subscribers, r.closePublishers
-	r.subscribers, r.closePublishers = nil, nil
+	subscribers := r.subscribers
+	closePublishers := r.closePublishers
+	r.subscribers = nil
+	r.closePublishers = nil
 	r.mu.Unlock()
 	close(r.releasing)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)

@@ -72,7 +72,8 @@ func (r *Router) afterStartup(run func(context.Context) error) func(context.Cont
 
 // awaitStartup blocks until startup has finished, the router closes or ctx is canceled.
 func (r *Router) awaitStartup(ctx context.Context) {
-	if awaitAll(ctx, r.closing, r.Running()); r.IsRunning() {
+	awaitAll(ctx, r.closing, r.Running())
+	if r.IsRunning() {
 		r.finishStartup() // the last handler has called it, unless a decorator has replaced a Subscribe call
 	}
 }
@@ -147,7 +148,9 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	}
 	if store := r.cfg.Inbox; store != nil {
 		loop := shared
-		loop.Gauge, loop.Purged, loop.Lag = telemetry.InboxPurgeLag, purged.Inbox, storeapi.InboxOf(store).PurgeLag.For(ages)
+		loop.Gauge = telemetry.InboxPurgeLag
+		loop.Purged = purged.Inbox
+		loop.Lag = storeapi.InboxOf(store).PurgeLag.For(ages)
 		// A subscriber can enable the inbox even if the router's setting is off.
 		loop.Enabled = func() bool { return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0 }
 		loop.Purge = func(ctx context.Context) (int64, error) {
@@ -157,7 +160,9 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	}
 	if store := r.cfg.Outbox; store != nil {
 		loop := shared
-		loop.Gauge, loop.Purged, loop.Lag = telemetry.OutboxPurgeLag, purged.Outbox, storeapi.OutboxOf(store).PurgeLag.For(ages)
+		loop.Gauge = telemetry.OutboxPurgeLag
+		loop.Purged = purged.Outbox
+		loop.Lag = storeapi.OutboxOf(store).PurgeLag.For(ages)
 		loop.Purge = func(ctx context.Context) (int64, error) {
 			return store.Purge(ctx, outboxstore.PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead, Chunk: keep.Chunk})
 		}

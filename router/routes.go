@@ -129,7 +129,8 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 // handler's own publisher would. Being another instance is no evidence of that. The handler must have a
 // publisher, and target may be nil.
 func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
-	own, used := unwrap.Layers(s.publisher), unwrap.Layers(target)
+	own := unwrap.Layers(s.publisher)
+	used := unwrap.Layers(target)
 	if len(used) == 0 {
 		return true
 	}

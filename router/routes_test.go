@@ -42,7 +42,9 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var orders, mail, rest fake.Publisher
 				b := newBench(t, func(cfg *router.Config) {
-					cfg.Routes, cfg.Publisher, cfg.Forwarder.Topics = []router.Route{routeTo(&orders, "orders.*"), routeTo(&mail, "mail")}, &rest, c.limit
+					cfg.Routes = []router.Route{routeTo(&orders, "orders.*"), routeTo(&mail, "mail")}
+					cfg.Publisher = &rest
+					cfg.Forwarder.Topics = c.limit
 					if c.noDefault {
 						cfg.Publisher = nil
 					}
@@ -70,7 +72,8 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 				recovered := make(chan struct{})
 				var down atomic.Bool
 				down.Store(true)
-				healthy, failing := &fake.Publisher{}, &fake.Publisher{Before: func(*message.Message) error {
+				healthy := &fake.Publisher{}
+				failing := &fake.Publisher{Before: func(*message.Message) error {
 					if failure == nil {
 						<-recovered
 					} else if down.Load() {
@@ -79,7 +82,8 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 					return nil
 				}}
 				b := newBench(t, func(cfg *router.Config) {
-					cfg.Publisher, cfg.Routes = healthy, []router.Route{routeTo(failing, "mail")}
+					cfg.Routes = []router.Route{routeTo(failing, "mail")}
+					cfg.Publisher = healthy
 				})
 				b.start(t, t.Context())
 				b.appendRow(t, "mail", "first", "shared")
@@ -114,7 +118,8 @@ func TestC13_RoutesDrainConcurrently(t *testing.T) {
 			return msg.Context().Err()
 		}}
 		b := newBench(t, func(cfg *router.Config) {
-			cfg.Publisher, cfg.Routes = hanging, []router.Route{routeTo(hanging, "a"), routeTo(hanging, "b")}
+			cfg.Routes = []router.Route{routeTo(hanging, "a"), routeTo(hanging, "b")}
+			cfg.Publisher = hanging
 			cfg.Forwarder.DrainTimeout = 5 * time.Second
 		})
 		stopped := b.start(t, t.Context())
@@ -160,7 +165,8 @@ func TestRoutesAreValidated(t *testing.T) {
 
 func TestRoutePublisherWithoutConfirmsIsReported(t *testing.T) {
 	b := newBench(t, func(cfg *router.Config) {
-		cfg.Publisher, cfg.Routes = &amqp.Publisher{}, []router.Route{routeTo(&amqp.Publisher{}, "a", "b*")}
+		cfg.Routes = []router.Route{routeTo(&amqp.Publisher{}, "a", "b*")}
+		cfg.Publisher = &amqp.Publisher{}
 	})
 	require.True(t, b.log.Has("error", "WARNING", "ConfirmDelivery", "route=default"), b.log.String())
 	require.True(t, b.log.Has("error", "WARNING", "ConfirmDelivery", "route=a,b*"), b.log.String())
@@ -174,7 +180,10 @@ type incomparablePublisher struct {
 
 func TestUnfilteredSharedOutboxIsReported(t *testing.T) {
 	warns := func(change func(*router.Config)) bool {
-		b := newBench(t, func(c *router.Config) { c.Service, c.NewService = "shipping", true }, change)
+		b := newBench(t, func(c *router.Config) {
+			c.Service = "shipping"
+			c.NewService = true
+		}, change)
 		return b.log.Has("error", "shared_outbox_unfiltered")
 	}
 	require.True(t, warns(func(*router.Config) {}))
@@ -184,7 +193,8 @@ func TestUnfilteredSharedOutboxIsReported(t *testing.T) {
 }
 
 func TestHandlersOwnPublisherIsReported(t *testing.T) {
-	main, routed := &fake.Publisher{}, &fake.Publisher{}
+	main := &fake.Publisher{}
+	routed := &fake.Publisher{}
 	tagged := incomparablePublisher{&fake.Publisher{}, []string{"a"}}
 	outboxPublisher := prepareBench().outbox.Publisher(outboxstore.PublisherConfig{Describe: func(*outboxstore.Envelope) {}})
 	for name, c := range map[string]struct {
@@ -209,10 +219,12 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 		for _, how := range []string{"at startup", "late", "embedded"} {
 			t.Run(name+"/"+how, func(t *testing.T) {
 				b := newBench(t, func(cfg *router.Config) {
-					cfg.Publisher, cfg.Routes = main, []router.Route{routeTo(routed, "routed"), routeTo(tagged, "tagged")}
+					cfg.Routes = []router.Route{routeTo(routed, "routed"), routeTo(tagged, "tagged")}
+					cfg.Publisher = main
 					cfg.Forwarder.Topics = outboxstore.ExceptTopics("excluded")
 					if c.noForwarder {
-						cfg.Publisher, cfg.Routes = nil, nil
+						cfg.Publisher = nil
+						cfg.Routes = nil
 					}
 				})
 				b.AddConsumerHandler("other", "other", b.subscriber(), nothing)

@@ -47,7 +47,8 @@ func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		letters := make(fake.Sink, 2)
 		b := newBench(t, pauses(time.Second, 10*time.Second), func(c *router.Config) {
-			c.Publisher, c.OnDead = letters, publishDead(c.Outbox.(*outboxstore.Memory).Publisher(), "dead_letters")
+			c.OnDead = publishDead(c.Outbox.(*outboxstore.Memory).Publisher(), "dead_letters")
+			c.Publisher = letters
 		})
 		var runs atomic.Int32
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error {
@@ -81,7 +82,10 @@ func TestB6_ShortenedScheduleOfAnInboxSubscriber(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBench(t, func(c *router.Config) { c.Strict, c.Accepted = true, test.router })
+				b := newBench(t, func(c *router.Config) {
+					c.Strict = true
+					c.Accepted = test.router
+				})
 				test.own.Consumer = "h"
 				subscriber, err := inboxstore.NewSubscriber(b.inbox, test.own)
 				require.NoError(t, err)

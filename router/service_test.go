@@ -25,7 +25,12 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 	run := func(service string, ids ...string) int64 {
 		work := uow.New(uow.SQLX(db), dialect.SQLite)
 		b := newBench(t, func(c *router.Config) {
-			c.UnitOfWork, c.Inbox, c.Outbox, c.Publisher, c.Service, c.NewService = work, inboxstore.New(work), nil, nil, service, isNew
+			c.Inbox = inboxstore.New(work)
+			c.UnitOfWork = work
+			c.Outbox = nil
+			c.Publisher = nil
+			c.Service = service
+			c.NewService = isNew
 		})
 		var runs atomic.Int64
 		in := make(chan *message.Message)
@@ -57,7 +62,11 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 func TestA12_MiddlewareThatForgetsTheContextOfAService(t *testing.T) {
 	work := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite)
 	b := newBench(t, func(c *router.Config) {
-		c.UnitOfWork, c.Inbox, c.Outbox, c.Publisher, c.Service = work, inboxstore.New(work), nil, nil, "shop"
+		c.Inbox = inboxstore.New(work)
+		c.UnitOfWork = work
+		c.Outbox = nil
+		c.Publisher = nil
+		c.Service = "shop"
 	})
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { return next(msg.Copy()) }

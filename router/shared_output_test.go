@@ -23,7 +23,8 @@ import (
 // their acks and returns the published messages. The handler receives the sequence number of its transaction.
 func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg *message.Message, transaction int) ([]*message.Message, error)) (*bench, []*message.Message) {
 	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Inbox = atOnce{c.Inbox.(*inboxstore.Memory)} })
-	in, free := make(chan *message.Message), make(chan bool)
+	in := make(chan *message.Message)
+	free := make(chan bool)
 	var mu sync.Mutex
 	numbers := map[any]int{}
 	b.AddHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: batch}), "out", nil,

@@ -48,7 +48,8 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 	t.Cleanup(func() { otel.SetTextMapPropagator(before) })
 	synctest.Test(t, func(t *testing.T) { // synctest.Wait detects when all messages are queued
 		b := newBench(t, pauses(time.Hour), change)
-		in, free := make(chan *message.Message), make(chan bool)
+		in := make(chan *message.Message)
+		free := make(chan bool)
 		traceOf := func(id string) trace.TraceID { return trace.TraceID{id[0]} }
 		b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -146,14 +147,16 @@ func TestA14_FaultsOfBatch(t *testing.T) {
 // failed, crashed the process, or still be running.
 func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 	b := newBench(t)
-	in, entered := make(chan *message.Message), make(chan bool, 10)
+	in := make(chan *message.Message)
+	entered := make(chan bool, 10)
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			entered <- true
 			return next(msg)
 		}
 	})
-	free, again := make(chan bool), make(chan bool)
+	free := make(chan bool)
+	again := make(chan bool)
 	b.AddConsumerHandler("h", "in", router.Configure(knowing{in}, router.SubscriberConfig{Batch: 10}), func(msg *message.Message) error {
 		switch msg.UUID {
 		case "first":
@@ -164,7 +167,8 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 		return nil
 	})
 	stopped := b.start(t, t.Context())
-	first, other := message.NewMessage("first", []byte("{}")), message.NewMessage("again", []byte("{}"))
+	first := message.NewMessage("first", []byte("{}"))
+	other := message.NewMessage("again", []byte("{}"))
 	other.Metadata.Set("again", "yes")
 	in <- first
 	receive(t, entered)

@@ -57,7 +57,10 @@ func TestA10_OutboxWithoutAForwarderIsWarnedOf(t *testing.T) {
 
 // A10: a publish topic without an outbox or publisher only logs a warning, because the handler may never return messages.
 func TestA10_PublishTopicWithoutAnOutboxIsWarnedOf(t *testing.T) {
-	b := newBench(t, func(c *router.Config) { c.Outbox, c.Publisher = nil, nil })
+	b := newBench(t, func(c *router.Config) {
+		c.Outbox = nil
+		c.Publisher = nil
+	})
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
 	require.Equal(t, 1, b.log.Count("error", "handler has publish topic but no outbox", "consumer=h"))
@@ -70,7 +73,10 @@ func TestA14_A20_CloseWhileTheDatabaseIsSilent(t *testing.T) {
 	asked := make(chan bool, 1)
 	work := uow.New(deaf{uow.SQLX(openSQLite(t)), asked}, dialect.SQLite)
 	b := newBench(t, func(c *router.Config) {
-		c.UnitOfWork, c.Inbox, c.Outbox, c.Publisher = work, inboxstore.New(work), nil, nil
+		c.Inbox = inboxstore.New(work)
+		c.UnitOfWork = work
+		c.Outbox = nil
+		c.Publisher = nil
 	})
 	ended := make(chan error, 1)
 	go func() { ended <- b.Run(context.WithoutCancel(t.Context())) }()

@@ -58,13 +58,15 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 		"opaque generic":     func(s router.Inbox) router.Inbox { return genericStore[int]{s} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			work, runs := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite), 0
+			work := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite)
+			runs := 0
 			var b *bench
 			for _, service := range []string{"", "shop"} {
 				b = newBench(t, func(c *router.Config) {
 					*c = router.Config{Inbox: wrap(inboxstore.New(work)), Service: service, Accepted: inboxstore.SubscriberConfig{Consumer: "ignored"}}
 				})
-				in, msg := make(chan *message.Message), message.NewMessage("m", nil)
+				in := make(chan *message.Message)
+				msg := message.NewMessage("m", nil)
 				b.AddConsumerHandler("h", "in", fake.Subscriber(in), func(*message.Message) error { runs++; return nil })
 				stopped := b.start(t, t.Context())
 				in <- msg
@@ -102,7 +104,8 @@ func (w withoutRetries) Open(name string) (fs.File, error) {
 
 // A22: the router warns if the dialect cannot store failed messages.
 func TestA22_DialectWithoutARetryQueueIsWarnedOf(t *testing.T) {
-	db, custom := openSQLite(t), dialect.SQLite
+	db := openSQLite(t)
+	custom := dialect.SQLite
 	custom.SQL = withoutRetries{custom.SQL}
 	for warnings, d := range []dialect.Dialect{dialect.SQLite, custom} {
 		b := newBench(t, func(c *router.Config) { *c = router.Config{Inbox: inboxstore.New(uow.New(uow.SQLX(db), d))} })

@@ -88,8 +88,11 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 		err := table.Check(ctx, r.cfg.UnitOfWork)
 		if errors.Is(err, errors.ErrUnsupported) {
 			unusable, cause = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name)), errors.Join(cause, err)
-		} else if failure = err; err != nil {
-			break
+		} else {
+			failure = err
+			if err != nil {
+				break
+			}
 		}
 	}
 	if cause != nil {
@@ -143,7 +146,8 @@ func (s *subscription) skipSubscriber() bool {
 	for c, ok := inner.(*configured); ok; c, ok = c.Subscriber.(*configured) {
 		c.apply(&spec)
 	}
-	traits, full := spec.inspect(), spec
+	traits := spec.inspect()
+	full := spec
 	for _, layer := range unwrap.Layers(inner) { // Configure can be inside a wrapper
 		if c, ok := layer.(*configured); ok {
 			c.describe(&full)
@@ -151,12 +155,13 @@ func (s *subscription) skipSubscriber() bool {
 	}
 	logger := full.cfg.policy(s.policy).Attach(s.router.logger)
 	rejected := slices.ContainsFunc(traits.Warnings, func(risk logline.Risk) bool { return risk.Rejected(logger) })
-	if lossy := len(traits.Warnings) > 0 || traits.CannotRequeue(); !lossy || !rejected && !s.policy.Failing() {
+	if lossy := len(traits.Warnings) > 0 || traits.CannotRequeue(); !lossy || (!rejected && !s.policy.Failing()) {
 		return false
 	}
 	none := make(chan *message.Message)
 	context.AfterFunc(s.ctx, func() { close(none) })
-	s.in, s.request.spec = none, spec
+	s.in = none
+	s.request.spec = spec
 	s.request.done.Store(true)
 	return true
 }
@@ -166,7 +171,8 @@ func (s *subscription) skipSubscriber() bool {
 // The wait is limited, because an unacked message can block a later Subscribe call, as on a GoChannel.
 // The handler then starts, unless a check has already failed.
 func (s *subscription) awaitStrictStartup() {
-	r, limit := s.router, checkTimeout
+	r := s.router
+	limit := checkTimeout
 	if !r.cfg.Strict {
 		return
 	}
@@ -175,7 +181,8 @@ func (s *subscription) awaitStrictStartup() {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, limit)
 	defer cancel()
-	if r.awaitStartup(ctx); errors.Is(ctx.Err(), context.DeadlineExceeded) && (r.policy.Failing() || r.policy.Started()) {
+	r.awaitStartup(ctx)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) && (r.policy.Failing() || r.policy.Started()) {
 		r.finishStartup()
 	}
 }

@@ -35,7 +35,10 @@ func TestA27_StrictStartsWithoutEvidence(t *testing.T) {
 	} {
 		t.Run(event, func(t *testing.T) {
 			run := func(accepted ...string) *bench {
-				b := newBench(t, strict(accepted...), func(cfg *router.Config) { cfg.Service, cfg.NewService = "shop", c.newService })
+				b := newBench(t, strict(accepted...), func(cfg *router.Config) {
+					cfg.Service = "shop"
+					cfg.NewService = c.newService
+				})
 				c.prepare(b)
 				b.AddHandler("billing", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
 				b.requireStartup(t)

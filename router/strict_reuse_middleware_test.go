@@ -73,7 +73,9 @@ func TestStrictDoesNotRestoreAnErasedMessageWithAChangedID(t *testing.T) {
 func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
 	order := []string{"changed", "slow", "failing"}
 	synctest.Test(t, func(t *testing.T) {
-		b, source, release := newBench(t, strict(changesID)), make(fake.Subscriber), make(chan struct{})
+		b := newBench(t, strict(changesID))
+		source := make(fake.Subscriber)
+		release := make(chan struct{})
 		cfg := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
 		b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), nothing).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -90,7 +92,8 @@ func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
 		sent := map[string]*message.Message{}
 		for _, payload := range order {
 			msg := message.NewMessage("id", []byte(payload))
-			if sent[payload] = msg; payload != "slow" {
+			sent[payload] = msg
+			if payload != "slow" {
 				msg.Metadata.Set("order", payload)
 			}
 			source <- msg

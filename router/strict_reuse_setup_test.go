@@ -37,13 +37,16 @@ type reuseService struct {
 func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*router.Config)) *reuseService {
 	db, store, tables := strictTables(t)
 	s := &reuseService{t: t, db: db, store: store, handled: make(chan string, 10)}
-	cfg.Ordered, cfg.Retry.Pauses, cfg.Retry.MaxAttempts = router.Off, []time.Duration{time.Hour}, 2
+	cfg.Ordered = router.Off
+	cfg.Retry.Pauses = []time.Duration{time.Hour}
+	cfg.Retry.MaxAttempts = 2
 	cfg.OnDead = func(context.Context, inbox.Dead) error { s.hooks.Add(1); return nil }
 	s.restart = func() {
 		if s.bench != nil {
 			require.NoError(t, s.Close())
 		}
-		s.bench, s.source = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...), make(fake.Subscriber)
+		s.bench = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...)
+		s.source = make(fake.Subscriber)
 		s.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(s.track))
 		h := s.AddConsumerHandler("billing", "a", router.Configure(s.source, cfg), func(msg *message.Message) error {
 			if s.handlerFails.Load() {

@@ -171,7 +171,8 @@ func failBroken(msg *message.Message) error {
 func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 	for _, order := range [][]string{{"broken", "valid"}, {"valid", "broken"}} {
 		synctest.Test(t, func(t *testing.T) {
-			b, source := newBench(t, strict()), make(fake.Subscriber)
+			b := newBench(t, strict())
+			source := make(fake.Subscriber)
 			release := map[string]chan struct{}{"broken": make(chan struct{}), "valid": make(chan struct{})}
 			b.AddConsumerHandler("billing", "a", router.Configure(source, router.SubscriberConfig{Ordered: router.Off}), failBroken).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
@@ -203,7 +204,8 @@ func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 	for _, first := range []string{"broken", "retrying"} {
 		t.Run(first, func(t *testing.T) {
 			db, store, tables := strictTables(t)
-			b, source := newBench(t, strict(), tables), make(fake.Subscriber)
+			b := newBench(t, strict(), tables)
+			source := make(fake.Subscriber)
 			cfg := router.SubscriberConfig{Ordered: router.Off, IdempotencyKey: func(*message.Message) (tenant, key string) { return "acme", "" }}
 			cfg.Retry.Pauses = []time.Duration{time.Hour}
 			b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), func(msg *message.Message) error {

@@ -101,7 +101,10 @@ func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
 		}))
 		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "2", Topic: "a", Error: "failed", Attempts: 1}))
 	}
-	b := newBench(t, strict(), tables, func(c *router.Config) { c.Service, c.Publisher = "shop", nil })
+	b := newBench(t, strict(), tables, func(c *router.Config) {
+		c.Service = "shop"
+		c.Publisher = nil
+	})
 	cfg := router.SubscriberConfig{AcceptWarnings: []string{"service_has_unprefixed_rows", " Backlog_Under_Former_Name "}}
 	b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), nothing)
 	b.AddConsumerHandler("sms", "a", b.subscriber(), nothing)
@@ -131,7 +134,8 @@ func (discardsNacks) TransportProperties(string) transport.Properties {
 
 // Strict does not subscribe with a lossy subscriber, and decides that before the wrapper passes on the settings.
 func TestSubscriberAcceptsAWarningInsideAWrapper(t *testing.T) {
-	b, handled := newBench(t, strict()), make(chan bool, 1)
+	b := newBench(t, strict())
+	handled := make(chan bool, 1)
 	cfg := router.SubscriberConfig{Ordered: router.Off, AcceptWarnings: []string{"subscriber_discards_nacks"}}
 	b.AddConsumerHandler("report", "a", wrapped{router.Configure(discardsNacks{b.broker}, cfg)}, func(*message.Message) error { handled <- true; return nil })
 	b.start(t, t.Context())

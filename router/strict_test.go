@@ -27,7 +27,10 @@ import (
 )
 
 func strict(accepted ...string) func(*router.Config) {
-	return func(c *router.Config) { c.Strict, c.AcceptWarnings = true, accepted }
+	return func(c *router.Config) {
+		c.Strict = true
+		c.AcceptWarnings = accepted
+	}
 }
 
 // unconfirmedRoute causes a warning about the whole router.
@@ -49,7 +52,10 @@ func strictTables(t *testing.T) (*sql.DB, *inboxstore.Store, func(*router.Config
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	store := inboxstore.New(work)
 	return db, store, func(c *router.Config) {
-		c.UnitOfWork, c.Inbox, c.Outbox, c.Accepted.Poll = work, store, outboxstore.New(work), 10*time.Millisecond
+		c.Outbox = outboxstore.New(work)
+		c.UnitOfWork = work
+		c.Inbox = store
+		c.Accepted.Poll = 10 * time.Millisecond
 	}
 }
 
@@ -66,7 +72,10 @@ func (b *bench) failedStartup(t *testing.T) error {
 func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 	for range 10 { // Watermill starts the handlers in random order
 		publisher := &fake.Publisher{}
-		b := newBench(t, strict(), unconfirmedRoute, func(c *router.Config) { c.Service, c.Publisher = "shop", publisher })
+		b := newBench(t, strict(), unconfirmedRoute, func(c *router.Config) {
+			c.Service = "shop"
+			c.Publisher = publisher
+		})
 		require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "out", nil))
 		}))
@@ -124,7 +133,8 @@ func TestStrictStartsWhileAGoChannelWaitsForAnAck(t *testing.T) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	subscribed := 0
 	b.AddSubscriberDecorators(func(s message.Subscriber) (message.Subscriber, error) {
-		if subscribed++; subscribed < 2 {
+		subscribed++
+		if subscribed < 2 {
 			return s, nil
 		}
 		return s, broker.Publish("a", message.NewMessage("1", nil))
@@ -169,7 +179,10 @@ func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
 	}))
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "sms", MessageID: "1", Topic: "a", Error: "failed", Attempts: 1}))
 	service := func(cfg router.SubscriberConfig, change ...func(*router.Config)) *bench {
-		b := newBench(t, append(change, tables, func(c *router.Config) { c.Service, c.Publisher = "shop", nil })...)
+		b := newBench(t, append(change, tables, func(c *router.Config) {
+			c.Service = "shop"
+			c.Publisher = nil
+		})...)
 		b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), nothing)
 		b.AddConsumerHandler("sms", "a", b.subscriber(), nothing)
 		return b
@@ -197,7 +210,8 @@ func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
 // deadLetters waits for n dead messages.
 func deadLetters(t *testing.T, db *sql.DB, n int) (payloads, causes []string) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
-		payloads, causes = nil, nil
+		payloads = nil
+		causes = nil
 		rows, err := db.Query(`SELECT payload, last_error FROM inbox_stored WHERE state = 'dead'`)
 		require.NoError(t, err)
 		defer rows.Close()
@@ -227,7 +241,8 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 	retry := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Pauses: []time.Duration{time.Millisecond}}}
 	failed := false
 	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), retry), func(msg *message.Message) error {
-		if failed = !failed; failed {
+		failed = !failed
+		if failed {
 			return errors.New("the retry comes from the inbox")
 		}
 		handled <- msg.UUID
@@ -244,13 +259,16 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 
 func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 	b := newBench(t, strict(), func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Millisecond} })
-	first, second := message.NewMessage("1", nil), message.NewMessage("2", nil)
-	runs, stored := 0, make(chan bool, 1)
+	first := message.NewMessage("1", nil)
+	second := message.NewMessage("2", nil)
+	runs := 0
+	stored := make(chan bool, 1)
 	b.AddConsumerHandler("billing", "a", fake.Prefetched(first, second), func(msg *message.Message) error {
 		if msg.UUID == "2" {
 			return nil
 		}
-		if runs++; runs == 1 {
+		runs++
+		if runs == 1 {
 			<-second.Acked()
 			return errors.New("failed")
 		}

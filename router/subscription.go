@@ -66,7 +66,8 @@ func (s *subscription) run(ctx context.Context) {
 		r.drains.Go(func() { s.drain(s.stored) })
 	}
 	inTime := s.awaitSettled(timeout)
-	if close(s.finished); inTime && (s.plan.transport.Records || s.plan.transport.Partitioned) && r.isClosing() {
+	close(s.finished)
+	if inTime && (s.plan.transport.Records || s.plan.transport.Partitioned) && r.isClosing() {
 		r.awaitGroupMembers(timeout)
 	}
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
@@ -106,7 +107,8 @@ func (s *subscription) interrupt() context.Context { return s.ctx }
 // stays reachable from its context, which a subscriber or a stopped timer can retain.
 func (s *subscription) dropFunction() {
 	s.subscriber = nil
-	if s.dropSettled(); s.unsettled == 0 { // a handler that is still running needs its middlewares
+	s.dropSettled()
+	if s.unsettled == 0 { // a handler that is still running needs its middlewares
 		s.composed.Clear()
 	}
 }
@@ -116,7 +118,8 @@ func (s *subscription) dropFunction() {
 // delivery limit, which are stored in the inbox instead of being handled.
 func (s *subscription) pump(ctx context.Context) {
 	s.router.drains.Go(func() { defer close(s.started); s.awaitStart(); s.awaitStrictStartup() })
-	started, stored := s.started, (<-chan *message.Message)(nil)
+	started := s.started
+	stored := (<-chan *message.Message)(nil)
 	for ctx.Err() == nil && !s.router.isClosing() {
 		select {
 		case <-ctx.Done():
@@ -127,7 +130,8 @@ func (s *subscription) pump(ctx context.Context) {
 			s.router.health.subscriptionEnded(s.label)
 			return
 		case <-started:
-			started, stored = nil, s.stored
+			started = nil
+			stored = s.stored
 		case <-s.sweep:
 			s.releaseSettled()
 		case msg, open := <-s.in:
@@ -135,7 +139,8 @@ func (s *subscription) pump(ctx context.Context) {
 				s.reportEnd(ctx, "the subscriber closed its message channel")
 				return
 			}
-			if s.addValues(msg); !s.ensureStarted(msg) {
+			s.addValues(msg)
+			if !s.ensureStarted(msg) {
 				return
 			}
 			if started != nil && !s.needsRescue(msg) {
@@ -151,8 +156,11 @@ func (s *subscription) pump(ctx context.Context) {
 			if !open {
 				s.reportEnd(ctx, "the subscription to the inbox's stored messages has ended")
 				stored = nil
-			} else if s.addValues(msg); !s.pass(ctx, msg) {
-				return
+			} else {
+				s.addValues(msg)
+				if !s.pass(ctx, msg) {
+					return
+				}
 			}
 		}
 	}
@@ -174,8 +182,10 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	if s.plan.mode != "" {
 		return true
 	}
-	ctx, spec := msg.Context(), s.request.spec
-	spec.name, spec.subscribers = message.HandlerNameFromCtx(ctx), []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
+	ctx := msg.Context()
+	spec := s.request.spec
+	spec.name = message.HandlerNameFromCtx(ctx)
+	spec.subscribers = []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
 	s.policy = s.router.handlerPolicy()
 	err := s.start(s.ctx, spec)
 	if err != nil {
@@ -243,7 +253,9 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	}
 	resent := !p.FromInbox && !s.plan.transport.PlainContext && s.resends.SharesDeadline(msg)
 	if !p.FromInbox {
-		p.Hold, p.Rescue, p.CancelsAtDeadline = s.hold(msg), s.needsRescue(msg), s.plan.transport.CancelsAtDeadline
+		p.Hold = s.hold(msg)
+		p.Rescue = s.needsRescue(msg)
+		p.CancelsAtDeadline = s.plan.transport.CancelsAtDeadline
 		p.KeepIdentical = s.plan.byKey && (transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
 		p.SkipsStored = !s.plan.receivesStored
 		p.KeepFirst = s.plan.byKey || s.plan.ordering == transport.Ordered
@@ -337,7 +349,8 @@ func (s *subscription) track(p passed) {
 	if len(s.inFlight) >= 2*s.unsettled+16 {
 		s.dropSettled()
 	}
-	if s.inFlight = append(s.inFlight, p); s.sweep == nil {
+	s.inFlight = append(s.inFlight, p)
+	if s.sweep == nil {
 		s.sweep = time.After(sweepEvery)
 	}
 }
@@ -350,7 +363,8 @@ func (s *subscription) releaseSettled() {
 		s.previous = nil
 	}
 	s.sweep = nil
-	if s.dropSettled(); s.unsettled > 0 {
+	s.dropSettled()
+	if s.unsettled > 0 {
 		s.sweep = time.After(sweepEvery)
 	}
 }
@@ -376,7 +390,8 @@ func (s *subscription) awaitSettled(timeout <-chan time.Time) bool {
 }
 
 func (s *subscription) logInterrupted() {
-	if s.dropSettled(); s.unsettled == 0 {
+	s.dropSettled()
+	if s.unsettled == 0 {
 		return
 	}
 	var ids []string

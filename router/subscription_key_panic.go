@@ -31,8 +31,9 @@ func (h *handler) keyOf(msg *message.Message, topic string, orderingKey transpor
 
 // logKeyPanic logs at most once a minute, because the function may panic for every message.
 func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
-	now, last := time.Now(), h.keyPanicLogged.Load()
-	if last != nil && now.Sub(*last) < time.Minute || !h.keyPanicLogged.CompareAndSwap(last, &now) {
+	now := time.Now()
+	last := h.keyPanicLogged.Load()
+	if (last != nil && now.Sub(*last) < time.Minute) || !h.keyPanicLogged.CompareAndSwap(last, &now) {
 		return
 	}
 	fields := watermill.LogFields{"topic": topic, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}
@@ -46,7 +47,8 @@ func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 // key stands for [delivery.Hold.Key].
 func (p *plan) fallbackKey(msg *message.Message) string {
 	ctx := msg.Context()
-	hold, record := &delivery.In(ctx).Hold, introspect.RecordIn(ctx)
+	hold := &delivery.In(ctx).Hold
+	record := introspect.RecordIn(ctx)
 	if hold.Partitioned {
 		record = introspect.WatermillRecord(ctx)
 	}

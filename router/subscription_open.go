@@ -119,7 +119,8 @@ func (s *subscription) open(topic string) error {
 		err      error
 		panicked any
 	}
-	r, results := s.router, make(chan result, 1)
+	r := s.router
+	results := make(chan result, 1)
 	r.drains.Go(func() {
 		res := result{err: errors.New("the subscriber called runtime.Goexit in Subscribe")}
 		defer func() {

@@ -20,7 +20,8 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 		return s.recordHold(msg)
 	}
 	p, hold := &s.plan, s.orderedHold(msg)
-	if _, hold.Partitioned = p.transport.Partition(msg.Context()); hold.Partitioned {
+	_, hold.Partitioned = p.transport.Partition(msg.Context())
+	if hold.Partitioned {
 		if hold.Key != "" && p.spec.cfg.OrderingKey == nil {
 			hold.RecordKeys = s.recordKeys(introspect.WatermillRecord(msg.Context()))
 		}
@@ -28,7 +29,8 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 	}
 	hold.TopicKey = p.topicKey(hold)
 	if hold.Key == "" && p.spec.cfg.Joiner == nil {
-		hold.AckDelay, hold.Backlog = p.ackDelay(), s.pausedBacklog(msg)
+		hold.AckDelay = p.ackDelay()
+		hold.Backlog = s.pausedBacklog(msg)
 	}
 	return hold
 }
@@ -43,7 +45,8 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 		return hold
 	}
 	// A stored message could fail without a wrapper's values, and could be overtaken without its key.
-	if hold.Unacked = record == nil || !p.transport.PlainContext && introspect.HasOwnValues(msg.Context(), s.ctx); hold.Unacked {
+	hold.Unacked = record == nil || (!p.transport.PlainContext && introspect.HasOwnValues(msg.Context(), s.ctx))
+	if hold.Unacked {
 		s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
 	}
 	if record == nil {
@@ -52,7 +55,8 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	if !ownKeys {
 		hold.RecordKeys = s.recordKeys(record)
 	}
-	if hold.AckDelay = p.holdLimit(); byPartition {
+	hold.AckDelay = p.holdLimit()
+	if byPartition {
 		hold.Key = s.keyOfPartition(record.Partition)
 	}
 	return hold
@@ -106,7 +110,8 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 // pausedBacklog returns the backlog that a pause creates in the inbox, or nil if the subscription
 // stores no paused messages or has no order to keep.
 func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
-	p, b := &s.plan, &s.backlog
+	p := &s.plan
+	b := &s.backlog
 	if !p.receivesStored || s.router.store.pauses == nil || p.onBackoff == failHold || p.transport.Concurrent || p.transport.KeepsBacklog() {
 		return nil
 	}
@@ -137,7 +142,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	p, rescues := &s.plan, s.rescued.Load() != nil
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A
 	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
-	if p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent || p.spec.cfg.Joiner != nil {
+	if (p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent) || p.spec.cfg.Joiner != nil {
 		return delivery.Hold{}
 	}
 	var key string
@@ -145,7 +150,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	switch {
 	case partitioned:
 		key = partitionKey(p.spec.topic, partition)
-	case p.transport.Concurrent || !p.transport.Flat && !rescues:
+	case p.transport.Concurrent || (!p.transport.Flat && !rescues):
 		return delivery.Hold{} // a key for the topic could block unrelated messages
 	default:
 		key = rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
@@ -153,12 +158,13 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	// A failed message stays unacked in the broker instead of being stored in two cases. First, the
 	// subscriber's ordering is unknown. Second, OrderingKey is set and Retry.Aside is Off: the
 	// whole topic must then wait, but a stored message would block only its own key.
-	unacked := p.onBackoff == failHoldUntilConcurrent || p.spec.cfg.OrderingKey != nil && !p.storesKeyed
+	unacked := p.onBackoff == failHoldUntilConcurrent || (p.spec.cfg.OrderingKey != nil && !p.storesKeyed)
 	if unacked && !rescues {
 		return delivery.Hold{}
 	}
 	if introspect.HasOwnValues(msg.Context(), s.ctx) { // a stored message could fail without them
-		if unacked = true; partitioned {
+		unacked = true
+		if partitioned {
 			s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
 		}
 	}
@@ -188,7 +194,9 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 		return nil
 	}
 	s.keyOrders.Add(1)
-	topic, orderingKey := s.request.spec.topic, s.request.spec.cfg.OrderingKey // the plan is not resolved yet
+	// the plan is not resolved yet
+	topic := s.request.spec.topic
+	orderingKey := s.request.spec.cfg.OrderingKey
 	return func(msg *message.Message) string {
 		if key, ok := s.keyOf(msg, topic, orderingKey); ok {
 			return key

@@ -30,7 +30,8 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	if s.request.done.Load() {
 		return nil
 	}
-	r, done := s.router, make(chan struct{})
+	r := s.router
+	done := make(chan struct{})
 	s.rescued.Store(&done)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,7 +49,8 @@ func (s *subscription) offerRescue() *transport.Rescue {
 
 // plansToStore predicts s.stores while the subscriber subscribes, which is before the plan is resolved.
 func (s *subscription) plansToStore() bool {
-	r, spec := s.router, s.request.spec
+	r := s.router
+	spec := s.request.spec
 	if !spec.wrapped {
 		spec.name = "unidentified" // identify finds the name later
 	}
@@ -72,7 +74,8 @@ func (s *subscription) finishRescue() {
 			if !open {
 				return
 			}
-			if s.addValues(msg); !s.needsRescue(msg) {
+			s.addValues(msg)
+			if !s.needsRescue(msg) {
 				s.requeue(msg)
 				return
 			}
@@ -89,7 +92,7 @@ func (s *subscription) finishRescue() {
 func (s *subscription) awaitStart() {
 	// Do not delay an in-process subscriber. A GoChannel can block a later Subscribe call until
 	// this handler has acked its message, so the two would wait for each other.
-	if s.plan.transport.InProcess || !s.router.mayRescue() && !s.unnamed {
+	if s.plan.transport.InProcess || (!s.router.mayRescue() && !s.unnamed) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, rescueTimeout)
@@ -103,7 +106,8 @@ func (s *subscription) awaitStart() {
 // subscriber is of a kind that may still call it.
 func (r *Router) mayRescue() bool {
 	r.mu.Lock()
-	offered, registered := len(r.rescues) > 0, r.registered
+	offered := len(r.rescues) > 0
+	registered := r.registered
 	r.mu.Unlock()
 	return offered || slices.ContainsFunc(registered, func(spec handlerSpec) bool { return spec.inspect().Requeue != nil })
 }
@@ -191,7 +195,8 @@ type discarding struct {
 
 // delayClose registers a canceled subscription for awaitDiscarding.
 func (s *subscription) delayClose() {
-	t, r := &s.plan.transport, s.router
+	t := &s.plan.transport
+	r := s.router
 	if t.Disconnect == nil || t.Requeue != nil {
 		return
 	}

@@ -107,7 +107,9 @@ func (panickingEachPublisher) PublishEach(string, ...*message.Message) []error {
 func TestC12_SpansFollowTheMessagingConventions(t *testing.T) {
 	spans := checkedSpans(t, func(t *testing.T) {
 		b := newBench(t, func(c *router.Config) {
-			c.Publisher, c.Retry.Pauses, c.Retry.Aside = choosyPublisher{c.Publisher}, []time.Duration{time.Second}, router.On
+			c.Publisher = choosyPublisher{c.Publisher}
+			c.Retry.Pauses = []time.Duration{time.Second}
+			c.Retry.Aside = router.On
 		})
 		exited := false
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error {
@@ -121,7 +123,8 @@ func TestC12_SpansFollowTheMessagingConventions(t *testing.T) {
 			case "panics":
 				panic("planned")
 			case "exits":
-				if exited = !exited; exited {
+				exited = !exited
+				if exited {
 					runtime.Goexit()
 				}
 			}

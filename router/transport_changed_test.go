@@ -21,7 +21,8 @@ import (
 )
 
 func TestA22_ChangedTransportIsReported(t *testing.T) {
-	s, p := make(fake.Subscriber), prepareBench().broker
+	s := make(fake.Subscriber)
+	p := prepareBench().broker
 	for name, c := range map[string]struct {
 		subscriber message.Subscriber
 		publisher  message.Publisher
@@ -36,7 +37,8 @@ func TestA22_ChangedTransportIsReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			publisher := func(cfg *router.Config) { cfg.Publisher = c.publisher }
-			b, rejecting := newBench(t, publisher), newBench(t, publisher, strict())
+			b := newBench(t, publisher)
+			rejecting := newBench(t, publisher, strict())
 			b.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
 			rejecting.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
 			b.start(t, t.Context())
@@ -92,7 +94,8 @@ func TestA22_ChangedKafkaValuesAreNotStored(t *testing.T) {
 
 func TestA16_ChangedTransactionStopsItsHandler(t *testing.T) {
 	for want, isStrict := range map[string]bool{"Joiner": false, "dependency_unreadable": true} {
-		b, source := newBench(t, func(c *router.Config) { c.Strict = isStrict }), make(fake.Subscriber)
+		b := newBench(t, func(c *router.Config) { c.Strict = isStrict })
+		source := make(fake.Subscriber)
 		b.AddConsumerHandler("billing", "orders", withValue(source, wmsql.Key(0), "transaction"), func(msg *message.Message) error {
 			_ = msg.Context().Value(wmsql.Key(0))
 			return nil

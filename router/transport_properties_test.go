@@ -53,7 +53,9 @@ func (n namedOpaque) String() string { return n.name }
 func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscriber) (b *bench, order []string, nacks int) {
 	synctest.Test(t, func(t *testing.T) {
 		b = newBench(t, func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Minute} })
-		source, failures, handled := make(fake.Subscriber), make(chan error, 1), make(chan string, 2)
+		source := make(fake.Subscriber)
+		failures := make(chan error, 1)
+		handled := make(chan string, 2)
 		failures <- errors.New("declined")
 		close(failures)
 		b.AddConsumerHandler("billing", "orders", wrap(source), func(msg *message.Message) error {
@@ -99,7 +101,8 @@ func TestA16_OpaqueWrapperWithTheNameOfWatermillSQLIsReported(t *testing.T) {
 }
 
 func TestA22_StatedPropertiesDecideTheRetry(t *testing.T) {
-	inOrder, overtaken := []string{"m1", "m2"}, []string{"m2", "m1"}
+	inOrder := []string{"m1", "m2"}
+	overtaken := []string{"m2", "m1"}
 	for name, c := range map[string]struct {
 		inferred           string
 		stated             transport.Properties
@@ -162,7 +165,8 @@ func (l lateDelivery) Subscribe(ctx context.Context, _ string) (<-chan *message.
 
 func TestA20_ParallelDoesNotNackIfANackDiscards(t *testing.T) {
 	for _, state := range statements {
-		b, late := newBench(t), make(lateDelivery, 20)
+		b := newBench(t)
+		late := make(lateDelivery, 20)
 		var sent []*message.Message
 		for id := range rune(cap(late)) {
 			sent = append(sent, message.NewMessage(string('a'+id), nil))

@@ -45,7 +45,8 @@ func TestB6_TransientErrorOfTheApplicationCounts(t *testing.T) {
 			forEachMode(t, func(t *testing.T, w wiring) {
 				s := twoAttempts("nats.Subscriber")
 				s.deadLetter = source == "dead-letter topic"
-				app, byID := newApplication(w, s), map[string]error{}
+				app := newApplication(w, s)
+				byID := map[string]error{}
 				app.broker.partitions = [][]string{nil}
 				for i, cause := range causes {
 					byID[fmt.Sprint(i)], app.broker.partitions[0] = cause, append(app.broker.partitions[0], fmt.Sprint(i))
@@ -90,7 +91,8 @@ func (n *nacker) nack(msg *message.Message) bool {
 	attempt, _ := middleware.Attempt(msg.Context())
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.times, n.attempts = append(n.times, time.Now()), append(n.attempts, attempt)
+	n.times = append(n.times, time.Now())
+	n.attempts = append(n.attempts, attempt)
 	return len(n.times) <= n.nacks && msg.Nack()
 }
 
@@ -110,9 +112,12 @@ func TestB6_B13_NackBacksOffWithoutAnAttempt(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			forEachMode(t, func(t *testing.T, w wiring) {
 				s := twoAttempts(transport)
-				s.chain.Aside, s.chain.Hold = transport == "nats.Subscriber", time.Hour
-				s.retry.CountBeforeStart, s.chain.CountBeforeStart = w.mode == "leased", true
-				app, n := newApplication(w, s), &nacker{nacks: 5}
+				s.chain.Aside = transport == "nats.Subscriber"
+				s.chain.Hold = time.Hour
+				s.retry.CountBeforeStart = w.mode == "leased"
+				s.chain.CountBeforeStart = true
+				app := newApplication(w, s)
+				n := &nacker{nacks: 5}
 				app.broker.partitions = [][]string{{"a1", "a2"}}
 				defer app.start(t, func(msg *message.Message) error {
 					n.nack(msg)
@@ -135,7 +140,8 @@ type timedBroker struct {
 
 func (b *timedBroker) deliverUntilAcked(id string) {
 	for {
-		msg, began := message.NewMessage(id, []byte("{}")), time.Now()
+		msg := message.NewMessage(id, []byte("{}"))
+		began := time.Now()
 		b.Subscriber <- msg
 		select {
 		case <-msg.Acked():
@@ -155,7 +161,8 @@ func TestB13_NackRespectsTheHoldLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, n := newBench(t, pauses(3*time.Second)), &nacker{nacks: 10}
+				b := newBench(t, pauses(3*time.Second))
+				n := &nacker{nacks: 10}
 				broker := &timedBroker{Subscriber: make(chan *message.Message)}
 				b.AddConsumerHandler("h", "in", router.Configure(broker, own), func(msg *message.Message) error { n.nack(msg); return nil })
 				b.start(t, t.Context())
@@ -230,7 +237,8 @@ func runChain(t *testing.T, store middleware.ChainInbox, broker message.Subscrib
 // A19: a chain knows only the subscriber's name, so it treats every watermill-amqp subscriber as discarding.
 func TestA19_ChainDiscardsNoHealthyMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, broker := newBench(t), newDiscarding("running elsewhere")
+		b := newBench(t)
+		broker := newDiscarding("running elsewhere")
 		time.AfterFunc(time.Hour, b.occupy(t, "h", "running elsewhere"))
 		runChain(t, b.inbox, broker, func(*message.Message) {})
 		require.Zero(t, broker.discarded.Load())
@@ -241,7 +249,8 @@ func TestA19_ChainDiscardsNoHealthyMessage(t *testing.T) {
 // B6: a chain passes a handler's nack on, so that a subscriber that requeues can deliver its next message.
 func TestB6_ChainPassesAHandlersNackOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, broker := newBench(t), newDiscarding("payment", "order")
+		b := newBench(t)
+		broker := newDiscarding("payment", "order")
 		broker.requeues = true
 		var ordered atomic.Bool
 		runChain(t, b.inbox, broker, func(msg *message.Message) {
@@ -258,10 +267,13 @@ func TestB6_ChainPassesAHandlersNackOn(t *testing.T) {
 // A19: a healthy message is not nacked to a subscriber that discards it. A failed message still is.
 func TestA19_HealthyMessageIsNotDiscarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, broker, n := newBench(t), newDiscarding("running elsewhere", "a1", "fails"), &nacker{nacks: 8}
+		b := newBench(t)
+		broker := newDiscarding("running elsewhere", "a1", "fails")
+		n := &nacker{nacks: 8}
 		release := b.occupy(t, "h", "running elsewhere")
 		b.AddConsumerHandler("h", "in", broker, func(msg *message.Message) error {
-			if n.nack(msg); msg.UUID == "fails" {
+			n.nack(msg)
+			if msg.UUID == "fails" {
 				return errPlanned
 			}
 			return nil
@@ -279,7 +291,8 @@ func TestA19_HealthyMessageIsNotDiscarded(t *testing.T) {
 
 // occupy begins a delivery of a message as another replica would, and returns the function that rolls it back.
 func (b *bench) occupy(t *testing.T, consumer, id string) (release func()) {
-	begun, released := make(chan struct{}), make(chan struct{})
+	begun := make(chan struct{})
+	released := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {
 		_ = b.cfg.UnitOfWork.Do(context.Background(), func(ctx context.Context) error {
@@ -311,7 +324,8 @@ func TestA20_ShutdownDiscardsNoMessage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ids := []string{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11"}
-				b, broker := newBench(t), newDiscarding(ids...)
+				b := newBench(t)
+				broker := newDiscarding(ids...)
 				var handled atomic.Int64
 				b.AddConsumerHandler("h", "in", router.Configure(router.Parallel(broker, c.parallel), c.own), func(msg *message.Message) error {
 					switch {
@@ -391,7 +405,8 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 					mu.Unlock()
 					time.Sleep(time.Second)
 					mu.Lock()
-					running, done = running-1, done+1
+					running = running - 1
+					done = done + 1
 					return nil
 				})
 				b.start(t, t.Context())

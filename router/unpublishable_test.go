@@ -61,7 +61,10 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 	replace := func(p message.Publisher) message.PublisherDecorator {
 		return func(message.Publisher) (message.Publisher, error) { return p, nil }
 	}
-	acceptLoss := func(c *router.Config) { c.EnableInbox, c.AcceptOutputLoss = router.On, true }
+	acceptLoss := func(c *router.Config) {
+		c.EnableInbox = router.On
+		c.AcceptOutputLoss = true
+	}
 	for name, test := range map[string]struct {
 		config      func(*router.Config)
 		own         router.SubscriberConfig
@@ -106,8 +109,10 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 	} {
 		run := func(t *testing.T, embedded bool) {
 			b := newBench(t, func(c *router.Config) {
-				c.EnableInbox, c.EnableOutbox = router.Off, router.Off
-				c.Strict, c.AcceptWarnings = true, []string{"inbox_off_for_broker"}
+				c.EnableInbox = router.Off
+				c.EnableOutbox = router.Off
+				c.Strict = true
+				c.AcceptWarnings = []string{"inbox_off_for_broker"}
 				if test.config != nil {
 					test.config(c)
 				}
@@ -120,9 +125,12 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 				}
 				return uow.AfterCommit(msg.Context(), func() { commits.Add(1) })
 			}
-			add, addConsumer, topic := b.AddHandler, b.AddConsumerHandler, "out"
+			add := b.AddHandler
+			addConsumer := b.AddConsumerHandler
+			topic := "out"
 			if embedded {
-				add, addConsumer = b.Router.Router.AddHandler, b.Router.Router.AddNoPublisherHandler
+				add = b.Router.Router.AddHandler
+				addConsumer = b.Router.Router.AddNoPublisherHandler
 			}
 			if test.noTopic {
 				topic = ""
@@ -156,7 +164,11 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 
 // Without an inbox, messages need no unique IDs.
 func TestA10_UnpublishableOutputFailsOnlyItsMessage(t *testing.T) {
-	b, in := newBench(t, func(c *router.Config) { c.EnableInbox, c.EnableOutbox = router.Off, router.Off }), make(fake.Subscription)
+	b := newBench(t, func(c *router.Config) {
+		c.EnableInbox = router.Off
+		c.EnableOutbox = router.Off
+	})
+	in := make(fake.Subscription)
 	b.AddHandler("h", "in", in, "out", nil, returnsMessage).AddMiddleware(consumesOutput("known"))
 	stopped := b.start(t, t.Context())
 	assert.False(t, deliverThrice(t, in, "1", "unknown"))
@@ -167,7 +179,11 @@ func TestA10_UnpublishableOutputFailsOnlyItsMessage(t *testing.T) {
 }
 
 func TestA10_BatchOutputWithoutOutboxRollsBack(t *testing.T) {
-	b, in := newBench(t, func(c *router.Config) { c.EnableInbox, c.EnableOutbox = router.Off, router.Off }), make(fake.Subscription)
+	b := newBench(t, func(c *router.Config) {
+		c.EnableInbox = router.Off
+		c.EnableOutbox = router.Off
+	})
+	in := make(fake.Subscription)
 	b.AddBatchHandler("h", "in", in, router.BatchConfig{}, func(ctx context.Context, all []*message.Message) ([]*message.Message, error) {
 		return all, uow.AfterCommit(ctx, func() { t.Error("the batch has committed") })
 	})

@@ -22,7 +22,8 @@ func routerValues(ctx context.Context) []any {
 
 func TestBypassAddsTheValuesOfWatermillsDecorator(t *testing.T) {
 	r := message.NewDefaultRouter(nil)
-	source, seen := make(fake.Subscriber), make(chan context.Context, 1)
+	source := make(fake.Subscriber)
+	seen := make(chan context.Context, 1)
 	var addValues func(*message.Message)
 	r.AddSubscriberDecorators(func(decorated message.Subscriber) (message.Subscriber, error) {
 		_, addValues = bypass(decorated)
@@ -39,7 +40,8 @@ func TestBypassAddsTheValuesOfWatermillsDecorator(t *testing.T) {
 
 	parent := context.WithValue(t.Context(), ownKey{}, "own")
 	source <- message.NewMessageWithContext(parent, "m", nil)
-	want, msg := routerValues(<-seen), message.NewMessage("m", nil)
+	want := routerValues(<-seen)
+	msg := message.NewMessage("m", nil)
 	require.NotContains(t, want, "")
 	allocations := testing.AllocsPerRun(100, func() {
 		msg.SetContext(parent)

@@ -56,14 +56,20 @@ func (i *idle) look(now time.Time) (warning Warning, found bool) {
 	if i.hasWarned || took < idlePeriod {
 		return Warning{}, false
 	}
-	first, stats, all := i.at.IsZero(), i.db.Stats(), i.begun.Load()
-	begun, closed := all-i.before, stats.MaxIdleClosed-i.closed
-	i.at, i.before, i.closed = now, all, stats.MaxIdleClosed
+	first := i.at.IsZero()
+	stats := i.db.Stats()
+	all := i.begun.Load()
+	begun := all - i.before
+	closed := stats.MaxIdleClosed - i.closed
+	i.at = now
+	i.before = all
+	i.closed = stats.MaxIdleClosed
 	if first || 10*closed < begun || float64(closed) <= closedAtMost*took.Seconds() {
 		i.wasteful = 0
 		return Warning{}, false
 	}
-	if i.wasteful++; i.wasteful < idlePeriods {
+	i.wasteful++
+	if i.wasteful < idlePeriods {
 		return Warning{}, false
 	}
 	i.hasWarned = true

@@ -52,5 +52,5 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	}
 	// The driver mixes up results if the second query returned no row or the wrong value. Any other
 	// error means that it noticed the unclosed result set, which is safe.
-	return errors.Is(err, sql.ErrNoRows) || err == nil && got != sent, nil
+	return errors.Is(err, sql.ErrNoRows) || (err == nil && got != sent), nil
 }

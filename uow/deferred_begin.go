@@ -88,7 +88,8 @@ func (d *deferredConn) open() error {
 // callback that ignores the error would appear to have committed.
 func (d *deferredConn) failed(ctx context.Context, err error) error {
 	err = d.tx.work.notBegun(ctx, err)
-	d.conn, d.tx.broken = notOpen{err}, err
+	d.conn = notOpen{err}
+	d.tx.broken = err
 	return err
 }
 

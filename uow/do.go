@@ -125,7 +125,8 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		defer slot.Release()
 		slot.Began()
 	}
-	entered, cause := false, error(nil)
+	entered := false
+	cause := error(nil)
 	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
 		entered = true
 		cause = t.call(ctx, fn)
@@ -162,7 +163,9 @@ func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
 	for _, opt := range opts {
 		opt(&t.options)
 	}
-	t.work, t.level, t.lostAt = w, t.options.isolation, lostAt
+	t.work = w
+	t.level = t.options.isolation
+	t.lostAt = lostAt
 	return t
 }
 
@@ -195,7 +198,8 @@ func (t *ownTx) start(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	w, plain := t.work, ctx
+	w := t.work
+	plain := ctx
 	if w.hasAmbient() {
 		t.startSession()
 	}
@@ -203,7 +207,9 @@ func (t *ownTx) start(ctx context.Context) (err error) {
 		if err := w.gate.Acquire(slot); err != nil {
 			return err
 		}
-		t.slot, plain = slot, slot.Context // a driver's hooks may pass their context to Do
+		// a driver's hooks may pass their context to Do
+		plain = slot.Context
+		t.slot = slot
 		t.request = slot
 	}
 	if t.conn, err = t.beginOrOverflow(plain); err != nil {

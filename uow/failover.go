@@ -29,7 +29,7 @@ func (w *UnitOfWork) renewIfReadOnly(ctx context.Context, err error) {
 func readsOnly(err error) bool {
 	const readOnly, notSupported = "25006", "0A000"
 	var op *OpError
-	return state(err) == readOnly || state(err) == notSupported && errors.As(err, &op) && op.Op == "begin"
+	return state(err) == readOnly || (state(err) == notSupported && errors.As(err, &op) && op.Op == "begin")
 }
 
 // Renew takes connections from the pool one at a time and closes those to a read-only server. It

@@ -16,12 +16,12 @@ func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
 	if _, begins := ctx.(*connpool.Request); begins || ctx.Value(contextKey{}) != nil {
 		return ""
 	}
-	hasAmbient := w.hasAmbient() || w.gate != nil && w.gate.DryRun.Load()
+	hasAmbient := w.hasAmbient() || (w.gate != nil && w.gate.DryRun.Load())
 	if !hasAmbient && w.gate.Reporter() == nil { // avoids reading the call stack
 		return ""
 	}
 	inUnit, inHandler := introspect.Enclosing()
-	if inHandler || inUnit && hasAmbient {
+	if inHandler || (inUnit && hasAmbient) {
 		site = introspect.CallSite()
 	}
 	if inHandler {
@@ -35,7 +35,8 @@ func (w *UnitOfWork) logger() ambient.Logger { return ambient.Logger{Gate: w.gat
 // call runs the callback of Do or Join, so that a lost context can be recognized by the call stack. It
 // fails if a call in the callback was refused.
 func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err error) {
-	before, returned := ambient.Refusals(), false
+	before := ambient.Refusals()
+	returned := false
 	defer func() {
 		if !returned { // sqlx's MustExec panics after a refusal
 			ambient.ForgetRefusals(before)

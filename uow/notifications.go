@@ -31,7 +31,8 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 	case !supported:
 		c.notifyFault = fmt.Errorf("uow: WithNotifications cannot use %T; pass uow.SQL(db), uow.SQLX(db) or pgxuow.Pool(pool)", direct)
 	default:
-		if c.notifyFault = direct.Validate(); c.notifyFault != nil {
+		c.notifyFault = direct.Validate()
+		if c.notifyFault != nil {
 			c.notifyFault = fmt.Errorf("uow: WithNotifications: %w", c.notifyFault)
 		}
 		c.notifier = newNotifier(direct, w.dialect, true)
@@ -50,7 +51,8 @@ func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
 		return nil // Validate on nil reports the missing database
 	}
 	c := w.clone()
-	c.notifier, c.notifyFault = nil, nil
+	c.notifier = nil
+	c.notifyFault = nil
 	c.fault = c.validate()
 	return c
 }

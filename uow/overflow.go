@@ -32,7 +32,7 @@ type overflower interface {
 // writers from competing for the lock.
 func overflowOf(b Beginner) *overflow {
 	adapter, ok := b.(overflower)
-	if std, isStd := b.(stdBeginner); !ok || isStd && std.pool == nil {
+	if std, isStd := b.(stdBeginner); !ok || (isStd && std.pool == nil) {
 		return nil
 	}
 	return &overflow{driver: adapter}
@@ -66,7 +66,8 @@ func (o *overflow) enter() (_ Beginner, err error) {
 func (o *overflow) leave() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.users--; o.users == 0 {
+	o.users--
+	if o.users == 0 {
 		o.close()
 	}
 }
@@ -101,9 +102,11 @@ func (b stdBeginner) Overflow() (Beginner, func(), error) {
 		return nil, nil, err
 	}
 	db.SetMaxOpenConns(1)
-	single, server := b.reopen(db).(stdBeginner), halfopen.Postgres
+	single := b.reopen(db).(stdBeginner)
+	server := halfopen.Postgres
 	if b.plain {
-		single, server = single.direct(), halfopen.MySQL
+		single = single.direct()
+		server = halfopen.MySQL
 	}
 	return single.watched(server), func() { _ = db.Close() }, nil
 }

@@ -153,7 +153,8 @@ func (s *statements) take() (wanted []string, evicted []*sql.Stmt) {
 	defer s.mu.Unlock()
 	wanted = slices.Collect(maps.Keys(s.wanted))
 	clear(s.wanted)
-	evicted, s.evicted = s.evicted, nil
+	evicted = s.evicted
+	s.evicted = nil
 	return wanted, evicted
 }
 

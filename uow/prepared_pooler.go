@@ -137,7 +137,7 @@ func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
 	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A")
 	if err == nil || refused || errors.Is(err, errUnclear) || s.looks == maxLooks {
 		s.proved.Store(proved)
-		s.avoid.Store(proved || err != nil && !refused)
+		s.avoid.Store(proved || (err != nil && !refused))
 		s.known.Store(true)
 	}
 	return proved

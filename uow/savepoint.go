@@ -66,7 +66,8 @@ type savepoint struct {
 func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Context, savepoint, error) {
 	sp := savepoint{t: t, half: t.partial()}
 	if t.session() == nil {
-		sp.name, sp.mark = ambient.SavepointName(), t.mark()
+		sp.name = ambient.SavepointName()
+		sp.mark = t.mark()
 		_, err := t.conn.Exec(ctx, "SAVEPOINT "+sp.name)
 		return carry(ctx, t), sp, err
 	}

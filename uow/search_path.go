@@ -109,7 +109,7 @@ func (w *UnitOfWork) Forwards() {
 // called.
 func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	t := w.find(ctx)
-	if t == nil || w.tables.query == "" || t.stores != nil && path != "" {
+	if t == nil || w.tables.query == "" || (t.stores != nil && path != "") {
 		return nil
 	}
 	at, err := w.tables.by(ctx, t.inTurn(t.conn, ambient.Read), path)
@@ -140,9 +140,10 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 // that table names stay unqualified.
 func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error) {
 	t.mu.Lock()
-	at, many := t.found[path], t.many
+	at := t.found[path]
+	many := t.many
 	t.mu.Unlock()
-	if many && path != "" || at != nil && time.Now().Before(at.until) {
+	if (many && path != "") || (at != nil && time.Now().Before(at.until)) {
 		return at, nil
 	}
 	schemas, err := t.look(ctx, conn)

@@ -102,7 +102,8 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutF
 // direct returns a copy of b that never prepares statements. With server-side prepared statements,
 // MySQL and MariaDB do not use the query plans that the dialect relies on.
 func (b stdBeginner) direct() stdBeginner {
-	b.statements, b.plain = nil, true
+	b.statements = nil
+	b.plain = true
 	return b
 }
 

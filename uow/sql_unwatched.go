@@ -71,7 +71,8 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 			p.gate.Lost.Add(1)
 			go func() {
 				defer p.gate.Lost.Add(-1)
-				if <-done; r.returned && r.err == nil {
+				<-done
+				if r.returned && r.err == nil {
 					_ = r.value.Close()
 				}
 			}()

@@ -47,7 +47,8 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
 		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
-		w.warnings, w.rowSecurityQuery = questions["warnings"], questions["row_security"]
+		w.warnings = questions["warnings"]
+		w.rowSecurityQuery = questions["row_security"]
 		inbox, _ := d.Queries("inbox.sql")
 		w.isolationQuery = inbox["isolation"]
 		if d.Names().Schema == "" {
@@ -193,7 +194,10 @@ func Retry(n int) Option { return func(o *options) { o.retries = n } }
 // [log/slog]. In a handler of a router with Config.Strict, Do then fails. To set the level of a
 // handler's transaction, use router.SubscriberConfig.Isolation.
 func At(level sql.IsolationLevel) Option {
-	return func(o *options) { o.isolation, o.isolated = level, true }
+	return func(o *options) {
+		o.isolation = level
+		o.isolated = true
+	}
 }
 
 // ReadOnly begins a read-only transaction. It has no effect on a nested Do.

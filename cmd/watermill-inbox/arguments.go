@@ -57,13 +57,15 @@ type argumentValue struct {
 
 // findValues returns the values on the command line of cmd. No shorthand flag takes a value.
 func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
-	commandWords, flagsEnded := strings.Count(cmd.CommandPath(), " "), false
+	commandWords := strings.Count(cmd.CommandPath(), " ")
+	flagsEnded := false
 	for i := 0; i < len(typed); i++ {
 		arg := cli.RemoveStray(typed[i])
 		name, _, inline := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 		switch flag := cmd.Flag(name); {
 		case flagsEnded || arg == "-" || !strings.HasPrefix(arg, "-"):
-			if commandWords--; commandWords < 0 {
+			commandWords--
+			if commandWords < 0 {
 				values = append(values, argumentValue{index: i, text: typed[i]})
 			}
 		case arg == "--":

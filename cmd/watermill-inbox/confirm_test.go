@@ -80,7 +80,8 @@ func TestCommandsSpareAMessageThatEntersTheListDuringThePrompt(t *testing.T) {
 		"outbox reschedule --in 5h --id m-1 --id m-2": "message_id = 'm-' || seq",
 	} {
 		t.Run(line, func(t *testing.T) {
-			e, args := migrated(t), strings.Fields(line)
+			e := migrated(t)
+			args := strings.Fields(line)
 			table := map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"}[args[0]]
 			e.schedule(t, "billing", "late", "counted")
 			e.exec(t, "DELETE FROM inbox_messages; UPDATE "+table+" SET "+enter+" WHERE seq = 2")

@@ -61,7 +61,8 @@ func TestF6_ShowAndEditRoundTrip(t *testing.T) {
 			findings := e.json(t, "find", id)["findings"].([]any)
 			require.Len(t, findings, 2)
 			for _, finding := range findings {
-				f, want := finding.(map[string]any), c.want
+				f := finding.(map[string]any)
+				want := c.want
 				if f["state"] == "edited" {
 					want = c.old
 				}

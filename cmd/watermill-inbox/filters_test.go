@@ -79,7 +79,8 @@ func TestOtherCommandsWarnAboutAnEmptyFilter(t *testing.T) {
 		}
 		e := withDeadMessages(t)
 		other := e.copied(t)
-		r, want := e.run(t, args...), other.run(t, strings.Fields(line+" --json")...)
+		r := e.run(t, args...)
+		want := other.run(t, strings.Fields(line+" --json")...)
 		require.Equal(t, exitOK, r.code, r.stderr)
 		require.Equal(t, decode(t, want.stdout), decode(t, r.stdout), line)
 		require.NotContains(t, want.stderr, "WARNING", line)
@@ -136,7 +137,7 @@ func TestLastValueOfARepeatedFilterApplies(t *testing.T) {
 func TestEveryFilterDetectsARepetition(t *testing.T) {
 	others := strings.Fields("after all at by dry-run force ignore-case in limit output payload raw reason yes")
 	for _, cmd := range descendants(newRootCommand(&cli.App{}, new(bool))) {
-		if cmd.GroupID != groupMessages && (!cmd.HasParent() || cmd.Parent().GroupID != groupMessages) || cmd.Name() == "console" {
+		if (cmd.GroupID != groupMessages && (!cmd.HasParent() || cmd.Parent().GroupID != groupMessages)) || cmd.Name() == "console" {
 			continue
 		}
 		cmd.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {

@@ -26,7 +26,9 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 	}
 	broker, err := url.Parse(brokerURL)
 	require.NoError(t, err)
-	node, client, outdated := testutil.NewCertificate(t, "127.0.0.1"), testutil.NewCertificate(t, "shop"), testutil.NewCertificate(t, "outdated")
+	node := testutil.NewCertificate(t, "127.0.0.1")
+	client := testutil.NewCertificate(t, "shop")
+	outdated := testutil.NewCertificate(t, "outdated")
 	address := testutil.TLSProxy(t, broker.Host, node, client)
 	credentials := filepath.Join(t.TempDir(), "credentials")
 	require.NoError(t, os.WriteFile(credentials, []byte("shop:hunter\n"), 0o600))
@@ -59,7 +61,8 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 }
 
 func TestD6_InvalidBrokerFilesAreRejected(t *testing.T) {
-	e, file := migrated(t), filepath.Join(t.TempDir(), "credentials")
+	e := migrated(t)
+	file := filepath.Join(t.TempDir(), "credentials")
 	rejected := func(want string, args ...string) {
 		t.Helper()
 		r := e.run(t, append([]string{"forward", "--amqp-url", "amqp://127.0.0.1:1/"}, args...)...)
@@ -72,7 +75,8 @@ func TestD6_InvalidBrokerFilesAreRejected(t *testing.T) {
 		rejected("one line of the form user:password", "--amqp-credentials-file", file)
 	}
 	rejected("cannot read the file", "--amqp-credentials-file", "shop:hunter")
-	a, b := testutil.NewCertificate(t, "a"), testutil.NewCertificate(t, "b")
+	a := testutil.NewCertificate(t, "a")
+	b := testutil.NewCertificate(t, "b")
 	rejected("does not match", "--amqp-cert-file", a.CertFile, "--amqp-key-file", b.KeyFile)
 	rejected("use amqps://", "--amqp-ca-file", a.CAFile)
 	rejected("--amqp-url (address 2 of 2) is not a valid", "--amqp-url", "amqp://shop:hunter@127.0.0.1:1/,amqp://shop:hunter/2@127.0.0.1:1/")

@@ -57,7 +57,8 @@ const (
 
 // addCommands adds both command groups to root and sets its help text.
 func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
-	root.Long, root.Example = introduction, rootExamples
+	root.Long = introduction
+	root.Example = rootExamples
 	root.AddGroup(&cobra.Group{ID: groupMessages, Title: "Message Commands:"}, &cobra.Group{ID: groupSetup, Title: "Setup and Service Commands:"})
 	for group, commands := range map[string][]*cobra.Command{groupMessages: messages, groupSetup: setup} {
 		for _, cmd := range commands {

@@ -10,7 +10,8 @@ import (
 )
 
 func TestF8_RepublishWarnsAboutUnprocessedMessages(t *testing.T) {
-	in, out := inboxInEveryState(t), outboxInEveryState(t)
+	in := inboxInEveryState(t)
+	out := outboxInEveryState(t)
 	out.expect(t, "outbox republish --help", exitOK, "dead, discarded or retrying")
 	out.expect(t, "outbox republish 6", exitUsage, "dead, discarded or retrying")
 	out.expect(t, "outbox republish -y --since "+time.Now().Add(time.Hour).Format(time.RFC3339), exitUsage, "in the future")

@@ -12,7 +12,8 @@ import (
 )
 
 func TestOversizedInputIsRejected(t *testing.T) {
-	e, file := migrated(t), filepath.Join(t.TempDir(), "large")
+	e := migrated(t)
+	file := filepath.Join(t.TempDir(), "large")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	require.NoError(t, os.Truncate(file, input.MaxPayload+1))
 	e["WATERMILL_INBOX_AMQP_URL"] = "amqps://127.0.0.1:1/"

@@ -51,7 +51,8 @@ func TestOutboxListsBlockedAndPausedMessages(t *testing.T) {
 }
 
 func TestFailedFlagSparesHealthyMessages(t *testing.T) {
-	in, out := inboxInEveryState(t), outboxInEveryState(t)
+	in := inboxInEveryState(t)
+	out := outboxInEveryState(t)
 	require.Contains(t, in.run(t, "inbox", "give-up", "--all").stderr, "not retrying: 1 blocked message (number 6)")
 	require.Equal(t, exitFailed, in.run(t, "inbox", "give-up", "6", "--failed", "--yes").code)
 	require.Equal(t, "1 of 1 message marked as dead\n", in.ok(t, "inbox", "give-up", "--consumer", "billing", "--failed", "--yes"))
@@ -68,7 +69,8 @@ func TestFailedFlagSparesHealthyMessages(t *testing.T) {
 }
 
 func TestEveryChangeIsAudited(t *testing.T) {
-	in, out := inboxInEveryState(t), outboxInEveryState(t)
+	in := inboxInEveryState(t)
+	out := outboxInEveryState(t)
 	in.deadInbox(t, "mailing", 2)
 	out.deadOutbox(t, "mail", 2)
 	for _, c := range []struct{ action, target, more string }{

@@ -11,7 +11,8 @@ import (
 func TestD6_StoredTextCannotInflateTheOutput(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 20)
-	id, lines := strings.Repeat("x", 20_000), strings.Repeat("\n", 20_000)
+	id := strings.Repeat("x", 20_000)
+	lines := strings.Repeat("\n", 20_000)
 	e.exec(t, "UPDATE outbox_messages SET message_id = '"+id+"', last_error = 'failed"+lines+"' WHERE seq = 1")
 
 	list := e.ok(t, "outbox", "list", "--state", "dead")

@@ -71,7 +71,8 @@ func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []str
 
 func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	root := cli.Group("watermill-inbox", "Inspect and manage inbox and outbox messages")
-	root.SilenceUsage, root.SilenceErrors = true, true
+	root.SilenceUsage = true
+	root.SilenceErrors = true
 	version := versionCommand(app)
 	showVersion := root.Flags().Bool("version", false, version.Short)
 	runGroup := root.RunE

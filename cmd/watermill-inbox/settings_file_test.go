@@ -45,7 +45,8 @@ func TestSettingsFileMayBeSavedInOtherWays(t *testing.T) {
 		units := utf16.Encode([]rune(text))
 		out := make([]byte, 2*len(units))
 		for i, unit := range units {
-			out[2*i+low], out[2*i+high] = byte(unit), byte(unit>>8)
+			out[2*i+low] = byte(unit)
+			out[2*i+high] = byte(unit >> 8)
 		}
 		return string(out)
 	}

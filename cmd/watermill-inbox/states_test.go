@@ -51,7 +51,9 @@ func inboxInEveryState(t *testing.T) environment {
 		p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "m5"}, UUID: "m5", Topic: "orders", OrderingKey: "k", Error: "timeout"}
 		_, _, err := db.Inbox.Postpone(t.Context(), p, func(int) time.Duration { return time.Hour })
 		require.NoError(t, err)
-		p.Key.MessageID, p.UUID, p.Error = "m6", "m6", ""
+		p.Key.MessageID = "m6"
+		p.UUID = "m6"
+		p.Error = ""
 		_, _, err = db.Inbox.Behind(t.Context(), p)
 		require.NoError(t, err)
 		_, err = db.Inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "redelivered", Topic: "orders", Error: "timeout"})
@@ -162,7 +164,8 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 		require.NotContains(t, r.stderr, "This will", line)
 		require.NotContains(t, r.stdout, "dead message", line)
 	}
-	in, out := environments["inbox"], environments["outbox"]
+	in := environments["inbox"]
+	out := environments["outbox"]
 	require.JSONEq(t, `{"asked": 2, "changed": 0}`, out.run(t, "outbox", "requeue", "6", "3", "6", "--yes", "--json").stdout)
 	require.Equal(t, exitUsage, out.run(t, "outbox", "discard", "2").code, "--yes is missing")
 	require.Contains(t, in.run(t, "inbox", "show", "2").stderr, "Message 2 is scheduled")

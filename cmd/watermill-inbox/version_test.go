@@ -27,7 +27,10 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		"no module":            {&debug.BuildInfo{}, versionJSON{Version: "unknown"}},
 	} {
 		got := versionFromBuildInfo(c.info)
-		c.want.Go, c.want.Platform, c.want.Tables, c.want.Migrations = got.Go, got.Platform, 1, map[string]int{"mysql": 9, "postgres": 9, "sqlite3": 9}
+		c.want.Go = got.Go
+		c.want.Platform = got.Platform
+		c.want.Tables = 1
+		c.want.Migrations = map[string]int{"mysql": 9, "postgres": 9, "sqlite3": 9}
 		require.Equal(t, c.want, got, name)
 	}
 }

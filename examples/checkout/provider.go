@@ -35,7 +35,8 @@ func newFakeProvider() *fakeProvider {
 }
 
 func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	key, card := r.Header.Get("Idempotency-Key"), r.FormValue("card")
+	key := r.Header.Get("Idempotency-Key")
+	card := r.FormValue("card")
 	cents, _ := strconv.Atoi(r.FormValue("cents")) // a reversal has no amount
 	if r.URL.Path == "/lookups" {
 		_, _ = fmt.Fprintf(w, `{"status":%q}`, cmp.Or(f.payment(key).status, statusNone))
@@ -46,14 +47,16 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p := f.payments[key]
 	switch reversal := r.URL.Path == "/reversals"; {
 	case reversal && p.status == statusCharged:
-		p.status, p.refunded = statusRefunded, p.charged
+		p.status = statusRefunded
+		p.refunded = p.charged
 	case reversal && p.status != statusRefunded:
 		p.status = statusVoided
 	case p.status != "": // a known key returns its current status
 	case card == cardDeclined:
 		p.status = statusDeclined
 	default:
-		p.status, p.charged = statusCharged, cents
+		p.status = statusCharged
+		p.charged = cents
 	}
 	f.payments[key] = p
 	f.mu.Unlock()

@@ -19,7 +19,8 @@ var (
 func TestRandomInterleavingsKeepMoneyAndStockConsistent(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			f, random := newFixture(t), rand.New(rand.NewPCG(seed, 0))
+			f := newFixture(t)
+			random := rand.New(rand.NewPCG(seed, 0))
 			var orders []string
 			for i := range 15 {
 				orders = append(orders, fmt.Sprint(i))

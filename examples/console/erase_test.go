@@ -54,7 +54,8 @@ func TestSuggestedErasureLeavesNoPayload(t *testing.T) {
 
 	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: everything, Logger: watermill.NopLogger{}})
 	require.NoError(t, err)
-	request, response := httptest.NewRequest(http.MethodPost, "/erase", strings.NewReader("tenant=customer-5&typed=erase")), httptest.NewRecorder()
+	request := httptest.NewRequest(http.MethodPost, "/erase", strings.NewReader("tenant=customer-5&typed=erase"))
+	response := httptest.NewRecorder()
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	page.ServeHTTP(response, request)
 	require.Equal(t, http.StatusOK, response.Code)

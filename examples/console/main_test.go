@@ -18,7 +18,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestEveryStateIsThere(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	addresses, ended := make(chan string, 1), make(chan error, 1)
+	addresses := make(chan string, 1)
+	ended := make(chan error, 1)
 	go func() {
 		ended <- run(ctx, "127.0.0.1:0", 100*time.Millisecond, func(address, _ string) { addresses <- address })
 	}()

@@ -19,10 +19,12 @@ func TestSuggestedRepairsSucceed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var address, file string
-	served, ended := make(chan struct{}), make(chan error, 1)
+	served := make(chan struct{})
+	ended := make(chan error, 1)
 	go func() {
 		ended <- run(ctx, "127.0.0.1:0", time.Hour, func(a, f string) {
-			address, file = a, f
+			address = a
+			file = f
 			close(served)
 		})
 	}()

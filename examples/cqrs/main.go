@@ -53,7 +53,8 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 		return err
 	}
 	work := uow.New(uow.SQL(db), dialect.SQLite)
-	outbox, broker := outboxstore.New(work), newBroker()
+	outbox := outboxstore.New(work)
+	broker := newBroker()
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker, Strict: true}, nil)
 	if err != nil {
 		return err

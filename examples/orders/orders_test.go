@@ -85,7 +85,8 @@ func requireSingle(t *testing.T, orders, leastKills int, args ...string) (out st
 	const tries = 3
 	kills := 0
 	for range tries {
-		if out, kills = killsOfSingle(t, orders, args...); kills >= leastKills {
+		out, kills = killsOfSingle(t, orders, args...)
+		if kills >= leastKills {
 			return out
 		}
 	}

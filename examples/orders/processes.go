@@ -70,7 +70,7 @@ func supervise(ctx context.Context, cfg config, p pass, place *site, workers *cr
 			_, _ = fmt.Fprintf(cfg.stderr, "orders: no progress for %s; %d messages are unpublished in the outbox and %d are in consumer queues\n",
 				giveUp, c.Unfinished, waiting)
 		}
-		if err != nil || stalled || waiting == 0 && c.Unfinished == 0 {
+		if err != nil || stalled || (waiting == 0 && c.Unfinished == 0) {
 			return kills, err
 		}
 	}
@@ -108,7 +108,8 @@ func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]
 			return false, err
 		}
 		if c != last {
-			last, moved = c, time.Now()
+			last = c
+			moved = time.Now()
 		}
 		shown.show(c, fmt.Sprintf(", kills: %d", *kills))
 		if c.done(cfg.orders) {

@@ -61,7 +61,8 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 		pool.Close()
 		return nil, err
 	}
-	db, work := stdlib.OpenDBFromPool(pool), uow.New(pgxuow.Pool(pool), dialect.Postgres)
+	db := stdlib.OpenDBFromPool(pool)
+	work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
 	s := &service{work: work, outbox: outboxstore.New(work), db: db, pgx: pgxuow.Ambient(work), close: func() {
 		_ = db.Close()
 		_, _ = pool.Exec(context.WithoutCancel(ctx), `DROP SCHEMA `+name+` CASCADE`)

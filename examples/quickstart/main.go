@@ -77,7 +77,8 @@ func main() {
 
 func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.Subscriber, publisher message.Publisher, logger watermill.LoggerAdapter) error {
 	work := uow.New(uow.SQLX(db), dialect.Postgres) // the caller opens and closes db
-	inbox, outbox := inboxstore.New(work), outboxstore.New(work)
+	inbox := inboxstore.New(work)
+	outbox := outboxstore.New(work)
 
 	r, err := router.New(router.Config{Inbox: inbox, Outbox: outbox, Publisher: publisher, Strict: true}, logger)
 	if err != nil {
@@ -99,7 +100,8 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 
 	go func() {
 		<-r.Running()
-		order, account := *orderFlag, *accountFlag
+		order := *orderFlag
+		account := *accountFlag
 		log.Printf("placing order %s", order)
 		err := place(ctx, work, outbox, order, account)
 		if err == nil && *duplicateFlag {

@@ -112,7 +112,8 @@ func (d *deployment) report(ctx context.Context, orders int) error {
 		if err := errors.Join(errA, errB); err != nil {
 			return err
 		}
-		double, lost := chargesA+chargesB-ordersA-ordersB, orders-ordersA-ordersB
+		double := chargesA + chargesB - ordersA - ordersB
+		lost := orders - ordersA - ordersB
 		if lost > 0 && time.Now().Before(deadline) {
 			continue
 		}

@@ -73,7 +73,8 @@ func (r Router) reject(ctx context.Context, err error) (Scope, error) {
 	if !refused {
 		return Scope{}, err
 	}
-	if r.Log.Refusal(ctx, refusal, r.DryRun); r.DryRun || r.LogOnly {
+	r.Log.Refusal(ctx, refusal, r.DryRun)
+	if r.DryRun || r.LogOnly {
 		return Scope{}, nil
 	}
 	return Scope{}, refusal.enforce(ctx)

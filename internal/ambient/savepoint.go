@@ -200,7 +200,8 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	case sp.foreign > 0:
 		return s.fail(ErrForeignWrite, sp.parent)
 	case sp.contains(s.faultIn):
-		s.fault, s.faultIn = nil, nil
+		s.fault = nil
+		s.faultIn = nil
 	}
 	return nil
 }

@@ -134,7 +134,8 @@ func (s Scope) enter(ctx context.Context) error {
 		if session.changed == nil {
 			session.changed = make(chan struct{})
 		}
-		changed, calls := session.changed, session.calls
+		changed := session.changed
+		calls := session.calls
 		session.give()
 		select {
 		case <-changed:

@@ -145,7 +145,8 @@ func (s *Session) yield(ctx context.Context) error {
 // fail records a fault that a rollback to in removes, and returns err.
 func (s *Session) fail(err error, in *Savepoint) error {
 	if s.fault == nil {
-		s.fault, s.faultIn = txmark.Unusable(err), in
+		s.fault = txmark.Unusable(err)
+		s.faultIn = in
 	} else if in != s.faultIn {
 		s.faultIn = nil
 	}

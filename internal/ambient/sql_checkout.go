@@ -41,7 +41,8 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 	case err != nil:
 		scope, err = c.db.router.reject(ctx, err)
 	case c.moves(scope):
-		scope, err = Scope{}, Refuse(errMoved).enforce(ctx)
+		scope = Scope{}
+		err = Refuse(errMoved).enforce(ctx)
 	case !c.used:
 		return scope, c.settleIn(ctx, scope)
 	default:
@@ -58,7 +59,8 @@ func (c *conn) settleIn(ctx context.Context, scope Scope) error {
 	if err := c.takeSlot(ctx); err != nil {
 		return err
 	}
-	c.home, c.used = scope, true
+	c.home = scope
+	c.used = true
 	if scope.Session != nil && !c.inUnit && !c.db.router.LogOnly {
 		scope.Tx.Discard() // this *sql.Conn can outlive the transaction, and cannot reset or discard the session then
 	}
@@ -79,7 +81,8 @@ func (c *conn) observeConn(ctx context.Context, scope Scope) {
 	if !c.db.router.DryRun || c.reported {
 		return
 	}
-	if c.explicit = c.explicit || introspect.OnSQLConn(); !c.explicit {
+	c.explicit = c.explicit || introspect.OnSQLConn()
+	if !c.explicit {
 		return
 	}
 	if inUnit, _ := introspect.Enclosing(); inUnit || scope.Observer != nil {
@@ -96,7 +99,8 @@ func (c *conn) moves(scope Scope) bool {
 
 // spoil keeps the real connection from returning to the pool.
 func (c *conn) spoil() {
-	if c.spoiled = true; c.home.Session != nil {
+	c.spoiled = true
+	if c.home.Session != nil {
 		c.home.Tx.Discard()
 	}
 }

@@ -122,7 +122,8 @@ func (*conn) CheckNamedValue(*driver.NamedValue) error { return nil }
 func arguments(named []driver.NamedValue) []any {
 	args := make([]any, len(named))
 	for i, arg := range named {
-		if args[i] = arg.Value; arg.Name != "" {
+		args[i] = arg.Value
+		if arg.Name != "" {
 			args[i] = sql.Named(arg.Name, arg.Value)
 		}
 	}
@@ -170,8 +171,11 @@ type transaction struct{ c *conn }
 
 func (t transaction) end() (*sql.Tx, *Savepoint) {
 	t.c.unbind()
-	tx, sp := t.c.tx, t.c.savepoint.Savepoint
-	t.c.tx, t.c.savepoint, t.c.begun = nil, Scope{}, nil
+	tx := t.c.tx
+	sp := t.c.savepoint.Savepoint
+	t.c.tx = nil
+	t.c.savepoint = Scope{}
+	t.c.begun = nil
 	return tx, sp
 }
 

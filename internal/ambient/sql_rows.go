@@ -131,7 +131,8 @@ func (r *rows) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	source := r.source
-	if r.source = nil; source != nil {
+	r.source = nil
+	if source != nil {
 		r.scope.Observer.Abandon()
 		return r.scope.Observe(source.Close())
 	}

@@ -30,13 +30,14 @@ func (c *conn) Prepare(query string) (driver.Stmt, error) {
 // at its first call.
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	s := &stmt{conn: c, shared: c.db.prepared.acquire(query)}
-	scope, refusal := c.savepoint, error(nil)
+	scope := c.savepoint
+	refusal := error(nil)
 	if !c.inTransaction() {
 		scope, refusal = c.db.router.Find(ctx)
 		c.observeConn(ctx, scope)
 	}
 	defer func() { c.prepared = true }()
-	if refusal != nil && !c.db.router.DryRun || c.moves(scope) {
+	if (refusal != nil && !c.db.router.DryRun) || c.moves(scope) {
 		return s, nil
 	}
 	err := s.run(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
@@ -49,7 +50,8 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 
 // run calls fn with the real statement.
 func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
-	c, query := s.conn, s.shared.query
+	c := s.conn
+	query := s.shared.query
 	if scope.Session == nil && c.pinned == nil && !c.prepared {
 		prepared, err := s.shared.get(ctx, c.db)
 		if err == nil {
@@ -59,7 +61,7 @@ func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn fun
 	}
 	return c.run(ctx, scope, statement, func(q querier) (_ Reader, err error) {
 		// A COPY statement of lib/pq holds the rows of one transfer, so it cannot be reused.
-		if word, _ := keyword(query); scope.Session == nil || c.inTransaction() && strings.EqualFold(word, "COPY") {
+		if word, _ := keyword(query); scope.Session == nil || (c.inTransaction() && strings.EqualFold(word, "COPY")) {
 			if s.own == nil {
 				if s.own, err = s.prepare(ctx, q, scope); err != nil {
 					return nil, err
@@ -141,8 +143,10 @@ func (s *stmt) Close() error {
 }
 
 func (s *stmt) closeOwn() error {
-	own, scope := s.own, s.conn.savepoint
-	if s.own = nil; own == nil {
+	own := s.own
+	scope := s.conn.savepoint
+	s.own = nil
+	if own == nil {
 		return nil
 	}
 	if scope.Session == nil {
@@ -177,7 +181,8 @@ func (p *poolStatements) acquire(query string) *poolStatement {
 	defer p.mu.Unlock()
 	s := p.all[query]
 	if s == nil {
-		if s = (&poolStatement{query: query}); p.all == nil {
+		s = (&poolStatement{query: query})
+		if p.all == nil {
 			p.all = map[string]*poolStatement{}
 		}
 		p.all[query] = s

@@ -41,7 +41,8 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 	g.stats = func() Stats {
 		s := stats()
 		if lost := int(g.Lost.Load()); lost < s.Size {
-			s.Size, s.InUse = s.Size-lost, s.InUse-lost
+			s.Size = s.Size - lost
+			s.InUse = s.InUse - lost
 		}
 		return s
 	}
@@ -67,7 +68,7 @@ func (g *Gate) Acquire(r *Request) error {
 	size := g.size()
 	g.mu.Lock()
 	g.shares.note(r)
-	if r.Spare < 0 || g.shares.waiting == 0 && g.shares.hasRoom(r, size) {
+	if r.Spare < 0 || (g.shares.waiting == 0 && g.shares.hasRoom(r, size)) {
 		g.admit(r)
 		g.mu.Unlock()
 		return nil
@@ -75,7 +76,8 @@ func (g *Gate) Acquire(r *Request) error {
 	ready := make(chan struct{})
 	r.ready = ready
 	g.shares.enqueue(r)
-	if r.parents = g.parentsOf(r); len(r.parents) > 0 {
+	r.parents = g.parentsOf(r)
+	if len(r.parents) > 0 {
 		r.nested = g.nested.PushBack(r)
 	}
 	g.dispatch()
@@ -114,13 +116,16 @@ func (r *Request) Began() {
 		return
 	}
 	g := r.gate
-	now, waits := time.Now(), int64(unread)
+	now := time.Now()
+	waits := int64(unread)
 	if !g.fixed {
 		waits = g.stats().Waits
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	r.began, r.waits, g.watch.progress = now, waits, now
+	r.began = now
+	r.waits = waits
+	g.watch.progress = now
 }
 
 // Release frees the slot. Further calls have no effect, and r may be nil.
@@ -140,7 +145,8 @@ func (r *Request) Release() {
 		g.excess = slices.Delete(g.excess, i, i+1)
 	}
 	if !r.began.IsZero() { // giving up the wait for a connection is not progress
-		r.began, g.watch.progress = time.Time{}, time.Now()
+		r.began = time.Time{}
+		g.watch.progress = time.Now()
 	}
 	g.dispatch()
 	if len(g.open) == 0 {
@@ -190,7 +196,8 @@ func (g *Gate) dequeue(r *Request) {
 	if r.nested != nil {
 		g.nested.Remove(r.nested)
 	}
-	r.nested, r.parents = nil, nil
+	r.nested = nil
+	r.parents = nil
 }
 
 // mayExceed reports whether the nested request r can be admitted above the limit.

@@ -54,7 +54,8 @@ func (p *fakePool) after(d time.Duration) (stalls []Stall) {
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	stalls, p.stalls = p.stalls, nil
+	stalls = p.stalls
+	p.stalls = nil
 	return stalls
 }
 
@@ -106,9 +107,13 @@ func TestA24_Limit(t *testing.T) {
 
 func TestA24_SlotsAreGrantedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ctx := newPool(2), t.Context()
+		p := newPool(2)
+		ctx := t.Context()
 		canceled, cancel := context.WithCancel(ctx)
-		a, b, c, d := p.begin(t, ctx, 0), p.begin(t, canceled, 0), p.begin(t, ctx, 0), p.begin(t, ctx, 0)
+		a := p.begin(t, ctx, 0)
+		b := p.begin(t, canceled, 0)
+		c := p.begin(t, ctx, 0)
+		d := p.begin(t, ctx, 0)
 		exempt := p.begin(t, ctx, -1)
 		requireAdmitted(t, "y---y", a, b, c, d, exempt)
 		cancel()
@@ -123,8 +128,11 @@ func TestA24_SlotsAreGrantedInOrder(t *testing.T) {
 
 func TestA24_LimitFollowsThePoolSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ctx := newPool(2), t.Context()
-		a, b, c := p.begin(t, ctx, 0), p.begin(t, ctx, 0), p.begin(t, ctx, 0)
+		p := newPool(2)
+		ctx := t.Context()
+		a := p.begin(t, ctx, 0)
+		b := p.begin(t, ctx, 0)
+		c := p.begin(t, ctx, 0)
 		p.size.Store(3)
 		p.after(checkEvery)
 		requireAdmitted(t, "yy-", a, b, c)
@@ -138,11 +146,15 @@ func TestA24_LimitFollowsThePoolSize(t *testing.T) {
 
 func TestA24_NestedRequestsExceedTheLimitOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, ctx := newPool(3), t.Context()
+		p := newPool(3)
+		ctx := t.Context()
 		ended := p.begin(t, ctx, 0)
 		ended.Release()
-		a, b := p.begin(t, ctx, 0), p.begin(t, ctx, 0)
-		orphan, ofA, ofB := p.begin(t, ended, 0), p.begin(t, a, 0), p.begin(t, b, 0)
+		a := p.begin(t, ctx, 0)
+		b := p.begin(t, ctx, 0)
+		orphan := p.begin(t, ended, 0)
+		ofA := p.begin(t, a, 0)
+		ofB := p.begin(t, b, 0)
 		deeper := p.begin(t, ofA, 0)
 		requireAdmitted(t, "-y-y", orphan, ofA, ofB, deeper)
 		deeper.Release()

@@ -19,7 +19,8 @@ func ForLease(ctx context.Context, d time.Duration) context.Context {
 // LeaseWait returns how long a transaction may wait for the pool. limited is false unless ctx comes from
 // [ForLease] and all connections are in use.
 func (g *Gate) LeaseWait(ctx context.Context) (wait time.Duration, limited bool) {
-	if wait, limited = ctx.Value(leaseKey{}).(time.Duration); !limited {
+	wait, limited = ctx.Value(leaseKey{}).(time.Duration)
+	if !limited {
 		return 0, false
 	}
 	pool := g.stats()

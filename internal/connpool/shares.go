@@ -42,7 +42,8 @@ func (s *shares) hold(r *Request, n int) {
 		return
 	}
 	s.slots += n
-	if n += s.held[r.Consumer]; n > 0 {
+	n += s.held[r.Consumer]
+	if n > 0 {
 		s.held[r.Consumer] = n
 	} else {
 		delete(s.held, r.Consumer)
@@ -86,7 +87,8 @@ func (s *shares) enqueue(r *Request) {
 
 func (s *shares) dequeue(r *Request) {
 	queue := s.queues[r.Consumer]
-	if queue.Remove(r.queued); queue.Len() == 0 {
+	queue.Remove(r.queued)
+	if queue.Len() == 0 {
 		delete(s.queues, r.Consumer)
 	}
 	s.waiting--

@@ -21,7 +21,9 @@ func (p *fakePool) ask(t *testing.T, consumer string, n int) (requests []*pendin
 func TestA30_FreeSlotGoesToTheConsumerWithTheFewest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool(5)
-		billing, mail, stock := p.ask(t, "billing", 6), p.ask(t, "mail", 2), p.ask(t, "stock", 1)
+		billing := p.ask(t, "billing", 6)
+		mail := p.ask(t, "mail", 2)
+		stock := p.ask(t, "stock", 1)
 		all := slices.Concat(billing, mail, stock)
 		requireAdmitted(t, "yyyy--"+"--"+"-", all...)
 		billing[0].Release()
@@ -93,7 +95,8 @@ func TestA30_NewConsumerBorrowsASpareConnection(t *testing.T) {
 func TestA30_RandomRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for size := 3; size <= 24; size += 3 {
-			p, random := newPool(int64(size)), rand.New(rand.NewPCG(1, uint64(size)))
+			p := newPool(int64(size))
+			random := rand.New(rand.NewPCG(1, uint64(size)))
 			limit := new(Request).limit(size)
 			p.ask(t, "idle", 1)[0].Release()
 			var requests []*pending
@@ -105,7 +108,8 @@ func TestA30_RandomRequests(t *testing.T) {
 				} else {
 					requests = append(requests, p.request(t, &Request{Context: t.Context(), Consumer: string("aaaabc"[random.IntN(6)]), Urgent: random.IntN(4) == 0}))
 				}
-				held, total := map[string]int{}, 0
+				held := map[string]int{}
+				total := 0
 				for _, r := range requests {
 					if r.admitted.Load() {
 						held[r.Consumer]++
@@ -115,7 +119,7 @@ func TestA30_RandomRequests(t *testing.T) {
 				require.LessOrEqual(t, total, limit)
 				for _, r := range requests {
 					require.Less(t, held[r.Consumer], limit)
-					require.True(t, r.admitted.Load() || total == limit || total == limit-1 && held[r.Consumer] > 0)
+					require.True(t, r.admitted.Load() || total == limit || (total == limit-1 && held[r.Consumer] > 0))
 				}
 			}
 		}

@@ -52,7 +52,8 @@ func (g *Gate) startWatch() {
 
 func (g *Gate) stopWatch() {
 	g.watch.timer.Stop()
-	g.watch.timer, g.watch.full = nil, time.Time{}
+	g.watch.timer = nil
+	g.watch.full = time.Time{}
 }
 
 func (g *Gate) check() {
@@ -107,7 +108,8 @@ func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 	s.Exhausted = waiters && !w.full.IsZero() && now.Sub(w.full) >= exhaustedAfter
 	switch {
 	case s.Exhausted && now.Sub(w.reportedExhausted) >= reportEvery:
-		w.reportedExhausted, w.reportedStall = now, now
+		w.reportedExhausted = now
+		w.reportedStall = now
 	case !s.Exhausted && s.Duration >= stalledAfter && now.Sub(w.reportedStall) >= reportEvery:
 		w.reportedStall = now
 	default:

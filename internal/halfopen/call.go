@@ -36,7 +36,8 @@ type call struct {
 
 // observe adds a check. held is the time since the connection's checkout.
 func (c *call) observe(s snapshot, held time.Duration) {
-	if c.unavailable = !s.responded; s.responded {
+	c.unavailable = !s.responded
+	if s.responded {
 		c.responses++
 	}
 	switch {
@@ -54,7 +55,7 @@ func (c *call) observe(s snapshot, held time.Duration) {
 		c.emptyChecks++
 	}
 	for _, s := range c.candidates {
-		if s.Running || c.kind == Opaque && !c.besideFault {
+		if s.Running || (c.kind == Opaque && !c.besideFault) {
 			c.absentChecks = 0
 		}
 	}

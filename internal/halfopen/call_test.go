@@ -12,7 +12,10 @@ import (
 func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 	const never = 0
 	listing := func(s Sessions) snapshot { return snapshot{responded: true, sessions: s} }
-	idle, busy, unlisted, down := listing(Sessions{}), listing(Sessions{"a": {time.Second, true, false}}), listing(nil), snapshot{}
+	idle := listing(Sessions{})
+	busy := listing(Sessions{"a": {time.Second, true, false}})
+	unlisted := listing(nil)
+	down := snapshot{}
 	hidden := listing(Sessions{"hidden": {}})
 	for name, tc := range map[string]struct {
 		call              call
@@ -40,7 +43,9 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 		"canceled slow statement":   {canceled: true, checks: []snapshot{busy}, notReadyAt: never, endAt: 6},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, notReadyAt, endAt := tc.call, never, never
+			c := tc.call
+			notReadyAt := never
+			endAt := never
 			c.timeout = max(c.timeout, defaultTimeout())
 			for n := 1; n < 100 && endAt == never; n++ {
 				c.waited += Interval

@@ -107,8 +107,10 @@ func (m *Monitor) Err() error {
 func (m *Monitor) Report(kind Kind) {
 	now := time.Now()
 	m.mu.Lock()
-	if m.fault = now; kind == Instant {
-		m.confirmed, m.extendedUntil = now, now
+	m.fault = now
+	if kind == Instant {
+		m.confirmed = now
+		m.extendedUntil = now
 		go m.pool.CloseEnded()
 	}
 	m.mu.Unlock()
@@ -153,6 +155,7 @@ func (m *Monitor) extend(expired time.Duration, checkout time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.confirmed.Before(checkout) {
-		m.extended, m.extendedUntil = 2*expired, time.Now().Add(time.Hour)
+		m.extended = 2 * expired
+		m.extendedUntil = time.Now().Add(time.Hour)
 	}
 }

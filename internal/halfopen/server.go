@@ -153,7 +153,8 @@ func (m *Monitor) snapshot() snapshot {
 		err := m.pool.Direct(ctx, func(query Query) error {
 			// A pooler accepts connections even if it has no free server connection.
 			_, err := query("SELECT 'ping'")
-			if s.responded = err == nil; s.responded {
+			s.responded = err == nil
+			if s.responded {
 				s.sessions = m.server.List(query)
 			}
 			return err

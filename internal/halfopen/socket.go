@@ -17,7 +17,8 @@ type SocketConn struct{ Socket net.Conn }
 func (c SocketConn) AwaitResponse() {
 	if raw := c.raw(); raw != nil {
 		nothing := func(uintptr) bool { return true }
-		_, _ = raw.Write(nothing), raw.Read(nothing)
+		_ = raw.Write(nothing)
+		_ = raw.Read(nothing)
 	}
 }
 

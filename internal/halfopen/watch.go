@@ -60,7 +60,8 @@ func (w *Watch) CloseOnCancel(ctx context.Context) { w.OnCancel(ctx, nil) }
 func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.last, w.interrupt = ctx, interrupt
+	w.last = ctx
+	w.interrupt = interrupt
 	w.register()
 }
 
@@ -94,7 +95,9 @@ func (w *Watch) Stop() {
 	if w.unregister != nil {
 		w.unregister()
 	}
-	w.last, w.unregister = nil, nil // an idle connection can refer to w, and must not retain a delivery
+	// an idle connection can refer to w, and must not retain a delivery
+	w.last = nil
+	w.unregister = nil
 }
 
 // Closed reports whether the watch has closed the socket.
@@ -129,9 +132,11 @@ func (w *Watch) run() {
 func (w *Watch) follow(held context.Context) {
 	pending, answered := context.WithCancel(held)
 	go func() { defer answered(); w.conn.AwaitResponse() }()
-	m, began := w.monitor, time.Now()
+	m := w.monitor
+	began := time.Now()
 	c := call{timeout: m.timeout()}
-	blocked, reported := false, false
+	blocked := false
+	reported := false
 	defer func() {
 		if blocked {
 			m.blocked.Add(-1)

@@ -39,7 +39,8 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.flushed == nil {
-		c.pending, c.flushed = map[string]int{}, make(chan struct{})
+		c.pending = map[string]int{}
+		c.flushed = make(chan struct{})
 		c.running.Go(c.run)
 	}
 	c.ctx = ctx
@@ -72,15 +73,18 @@ func (c *coalescer) take() (ctx context.Context, tokens []string, flushed chan s
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.pending) == 0 {
-		c.ctx, c.flushed = nil, nil
+		c.ctx = nil
+		c.flushed = nil
 		return nil, nil, nil
 	}
 	for token := range c.pending {
 		tokens = append(tokens, token)
-		if c.pending[token]--; c.pending[token] == 0 {
+		c.pending[token]--
+		if c.pending[token] == 0 {
 			delete(c.pending, token)
 		}
 	}
-	flushed, c.flushed = c.flushed, make(chan struct{})
+	flushed = c.flushed
+	c.flushed = make(chan struct{})
 	return c.ctx, tokens, flushed
 }

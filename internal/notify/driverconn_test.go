@@ -56,7 +56,8 @@ func TestC14_ChangedDriverFallsBackToPolling(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d, log := &rawDriver{conn: c.conn}, testlog.New()
+				d := &rawDriver{conn: c.conn}
+				log := testlog.New()
 				defer New(Config{Driver: d}).Watch(t.Context(), Watcher{Poll: func() {}, Logger: log})()
 				time.Sleep(time.Hour)
 				require.Equal(t, 1, log.Count("error", "dependency_unreadable", c.cause), log.String())

@@ -89,7 +89,8 @@ func (l *listener) run(ctx context.Context) {
 			if interrupted {
 				logResumed.Log(l.logger(), nil)
 			}
-			interrupted, backoff = false, minBackoff
+			interrupted = false
+			backoff = minBackoff
 			l.wake(nil) // for the rows that were committed while no connection was listening
 			return l.receive(ctx, conn)
 		})
@@ -121,7 +122,8 @@ func (l *listener) run(ctx context.Context) {
 func (l *listener) listen(ctx context.Context, conn Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
-	direct, err := int64(1), error(nil)
+	direct := int64(1)
+	err := error(nil)
 	if !l.cfg.Direct {
 		direct, err = conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
 	}
@@ -151,8 +153,11 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 		silence.Reset(maxSilence)
 		if tokens := strings.Fields(payload); len(tokens) == 0 {
 			l.incoming.add(ctx, 1, anyQueue)
-		} else if tokens = l.watched(tokens); len(tokens) > 0 {
-			l.incoming.add(ctx, 1, tokens...)
+		} else {
+			tokens = l.watched(tokens)
+			if len(tokens) > 0 {
+				l.incoming.add(ctx, 1, tokens...)
+			}
 		}
 	}
 }

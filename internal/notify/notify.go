@@ -120,12 +120,14 @@ func (n *Notifier) waitLimit(tokens []string) (limit time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.awaited == nil {
-		n.waitUntil, n.awaited = time.Now().Add(firstWait), map[string]bool{}
+		n.waitUntil = time.Now().Add(firstWait)
+		n.awaited = map[string]bool{}
 	}
 	left := time.Until(n.waitUntil)
 	for _, token := range tokens {
 		if left > 0 && !n.awaited[token] {
-			n.awaited[token], limit = true, left
+			n.awaited[token] = true
+			limit = left
 		}
 	}
 	return limit

@@ -68,7 +68,8 @@ func (s *server) drain() (sent []string) {
 	time.Sleep(time.Second)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sent, s.sent = s.sent, nil
+	sent = s.sent
+	s.sent = nil
 	return sent
 }
 
@@ -122,7 +123,8 @@ func TestC14_OnlyTheAnnouncedQueueIsWoken(t *testing.T) {
 		watch := func(queue string, woken *atomic.Int64) func() {
 			return n.Watch(t.Context(), Watcher{Queue: queue, Wake: func() { woken.Add(1) }, Poll: func() {}, Local: local, Logger: watermill.NopLogger{}})
 		}
-		stopBilling, stopShipping := watch("billing", &billing), watch("shipping", &shipping)
+		stopBilling := watch("billing", &billing)
+		stopShipping := watch("shipping", &shipping)
 
 		n.AnnounceUnlessLocal(t.Context(), "billing", local)
 		require.Empty(t, s.drain())

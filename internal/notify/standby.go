@@ -78,7 +78,8 @@ func (s *Standby) Notified() (claim bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if s.misses++; s.misses > standbyAfter && s.peer && now.After(s.busyUntil) && now.Before(s.skipUntil) {
+	s.misses++
+	if s.misses > standbyAfter && s.peer && now.After(s.busyUntil) && now.Before(s.skipUntil) {
 		return false
 	}
 	s.skipUntil = now.Add(minStandby + rand.N(maxStandby-minStandby))
@@ -90,12 +91,15 @@ func (s *Standby) Claimed(busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	notified := s.misses > 0
-	if s.misses = 0; !notified || s.send == nil {
+	s.misses = 0
+	if !notified || s.send == nil {
 		return
 	}
-	sender, last := s.id, &s.reported
+	sender := s.id
+	last := &s.reported
 	if busy {
-		sender, last = busySender, &s.reportedBusy
+		sender = busySender
+		last = &s.reportedBusy
 	}
 	if time.Since(*last) >= reportEvery {
 		*last = time.Now()

@@ -39,7 +39,9 @@ func (s *Standby) answers() (n int) {
 func TestC14_OnlyWatchersWithAnActivePeerGoOnStandby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, all := watchInGroups(t, "all topics", "all topics", "one topic")
-		a, b, alone := all[0], all[1], all[2]
+		a := all[0]
+		b := all[1]
+		alone := all[2]
 		require.Equal(t, 100, a.answers(), "no peer has reported")
 
 		a.win(false)
@@ -59,7 +61,8 @@ func TestC14_OnlyWatchersWithAnActivePeerGoOnStandby(t *testing.T) {
 func TestC14_BusyWatcherEndsTheStandby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, all := watchInGroups(t, "", "")
-		a, b := all[0], all[1]
+		a := all[0]
+		b := all[1]
 		a.win(false)
 		require.Equal(t, standbyAfter, b.answers())
 		a.win(true)

@@ -85,7 +85,8 @@ func (n *Notifier) countLocal(local <-chan struct{}, delta int) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.local[local] += delta; n.local[local] == 0 {
+	n.local[local] += delta
+	if n.local[local] == 0 {
 		delete(n.local, local)
 	}
 }

@@ -35,9 +35,11 @@ func NewCertificate(t testing.TB, name string) Certificate {
 		public, private, err := ed25519.GenerateKey(rand.Reader)
 		require.NoError(t, err)
 		if parent == nil {
-			parent, signer = template, private
+			parent = template
+			signer = private
 		}
-		template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+		template.NotBefore = time.Now().Add(-time.Hour)
+		template.NotAfter = time.Now().Add(time.Hour)
 		der, err := x509.CreateCertificate(rand.Reader, template, parent, public, signer)
 		require.NoError(t, err)
 		cert, err := x509.ParseCertificate(der)

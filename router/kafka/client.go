@@ -24,7 +24,8 @@ func validateBrokers(brokers []string) error {
 		return errors.New("kafka: Brokers is empty; set it to at least one address of the form host:port")
 	}
 	for i, address := range brokers {
-		if address = strings.TrimSpace(address); address == "" || strings.ContainsAny(address, ",/@ ") {
+		address = strings.TrimSpace(address)
+		if address == "" || strings.ContainsAny(address, ",/@ ") {
 			return fmt.Errorf("kafka: Brokers[%d] is not of the form host:port; give one address per element, and set TLS and SASL in Options", i)
 		}
 	}

@@ -30,7 +30,8 @@ func Example() {
 	}
 	defer db.Close()
 	work := uow.New(uow.SQL(db), dialect.Postgres)
-	inbox, outbox := inboxstore.New(work), outboxstore.New(work)
+	inbox := inboxstore.New(work)
+	outbox := outboxstore.New(work)
 
 	brokers := []string{"localhost:9092"}
 	publisher, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: brokers}, nil)

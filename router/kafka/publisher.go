@@ -44,7 +44,8 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	if err := validateBrokers(cfg.Brokers); err != nil {
 		return nil, err
 	}
-	if cfg.Timeout = cmp.Or(cfg.Timeout, 10*time.Second); cfg.Timeout < time.Millisecond {
+	cfg.Timeout = cmp.Or(cfg.Timeout, 10*time.Second)
+	if cfg.Timeout < time.Millisecond {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Timeout must be at least 1ms, got %s; use 0 for the default", cfg.Timeout)
 	}
 	if i := slices.Index(cfg.Options, nil); i >= 0 {
@@ -56,7 +57,8 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	if logger == nil {
 		logger = watermill.NopLogger{}
 	}
-	cfg.Brokers, cfg.Options = slices.Clone(cfg.Brokers), slices.Clone(cfg.Options)
+	cfg.Brokers = slices.Clone(cfg.Brokers)
+	cfg.Options = slices.Clone(cfg.Options)
 	client, err := cfg.newClient(logger)
 	if err != nil {
 		return nil, err
@@ -102,7 +104,8 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 // Ping returns an error unless at least one broker responds.
 func (p *Publisher) Ping(ctx context.Context) error {
 	p.mu.Lock()
-	client, closed := p.client, p.closed
+	client := p.client
+	closed := p.closed
 	p.mu.Unlock()
 	if closed {
 		return ErrClosed

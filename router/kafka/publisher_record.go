@@ -64,7 +64,8 @@ func chainByKey(publications []publication) (starts []*publication) {
 		pub := &publications[i]
 		if key := string(pub.record.Key); key != "" {
 			previous := last[key]
-			if last[key] = pub; previous != nil {
+			last[key] = pub
+			if previous != nil {
 				previous.next = pub
 				continue
 			}
@@ -92,7 +93,8 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 		return
 	}
 	client, topic := p.route(pub.record.Topic)
-	pub.client, pub.topic = client, topic
+	pub.client = client
+	pub.topic = topic
 	units := int64(1)
 	if pub.alone {
 		units = math.MaxInt64
@@ -103,14 +105,17 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
 	p.seeds.await(ctx)
 	err := topic.inFlight.Acquire(ctx, units)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		cancel()
 		pub.err = err
 		return
 	}
-	record, result := pub.record, make(chan error, 1)
+	record := pub.record
+	result := make(chan error, 1)
 	record.Context, pub.abandon = context.WithCancel(withPartitionReport(ctx, pub))
-	pub.deadline, pub.result = deadline, result
+	pub.deadline = deadline
+	pub.result = result
 	pub.client.Produce(ctx, &record, func(r *kgo.Record, err error) {
 		if err == nil {
 			topic.stalled.Delete(r.Partition)
@@ -157,7 +162,8 @@ func (p *Publisher) await(pub *publication) {
 		case <-pub.msg.Context().Done():
 			pub.err = pub.msg.Context().Err()
 		case <-time.After(wait):
-			pub.err, timedOut = context.DeadlineExceeded, true
+			pub.err = context.DeadlineExceeded
+			timedOut = true
 		}
 	}
 }

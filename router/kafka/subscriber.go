@@ -278,7 +278,8 @@ func (s *Subscriber) contact(ctx context.Context, request kmsg.MetadataRequest) 
 		return b, fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
 	}
 	b.seeds = client.OptValue(kgo.SeedBrokers).([]string)
-	if b.answering = b.seeds[sender]; response.ClusterID != nil {
+	b.answering = b.seeds[sender]
+	if response.ClusterID != nil {
 		b.cluster = *response.ClusterID
 	}
 	return b, nil
@@ -295,8 +296,10 @@ func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFli
 // Closing either subscriber closes both.
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized := *s
-	sized.self, sized.cfg.InFlight = modapi.Describe(&sized), min(max(n, 1), maxInFlight)
-	sized.forBatches, sized.defaultLimit = false, false
+	sized.self = modapi.Describe(&sized)
+	sized.cfg.InFlight = min(max(n, 1), maxInFlight)
+	sized.forBatches = false
+	sized.defaultLimit = false
 	return &sized
 }
 
@@ -304,7 +307,8 @@ func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 // handled. It does not change an InFlight that is set. The router calls it for batch handlers and shared transactions.
 func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 	batching := s.WithInFlight(cmp.Or(s.cfg.InFlight, 2*maxMessages)).(*Subscriber)
-	batching.forBatches, batching.defaultLimit = true, s.cfg.InFlight == 0 || s.defaultLimit
+	batching.forBatches = true
+	batching.defaultLimit = s.cfg.InFlight == 0 || s.defaultLimit
 	return batching
 }
 

@@ -63,9 +63,11 @@ func (q *subscription) pollAcks() {
 		for range len(q.polled) {
 			pending = append(pending, <-q.polled)
 		}
-		kept, ending := pending[:0], q.ctx.Err() != nil
+		kept := pending[:0]
+		ending := q.ctx.Err() != nil
 		for _, d := range pending {
-			switch d.polls++; {
+			d.polls++
+			switch {
 			case isClosed(d.acked):
 				d.cancel()
 				q.scheduler.finish(d.record)
@@ -86,11 +88,13 @@ func (q *subscription) awaitAcks(d sent) {
 	for {
 		acked := q.awaitAck(d)
 		surplus := q.watchers.Add(-1) >= maxWatchers && q.forBatches
-		if d.cancel(); !acked {
+		d.cancel()
+		if !acked {
 			q.redeliver(d.record)
 			return
 		}
-		if q.scheduler.finish(d.record); surplus {
+		q.scheduler.finish(d.record)
+		if surplus {
 			return
 		}
 		select {

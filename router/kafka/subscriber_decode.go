@@ -34,7 +34,9 @@ func (q *subscription) decode(fetched *kgo.Record) *record {
 
 // decodeDefault has the result of [DefaultMarshaler.Unmarshal], but copies the record with fewer allocations.
 func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
-	r.Partition, r.Offset, r.Timestamp = fetched.Partition, fetched.Offset, fetched.Timestamp
+	r.Partition = fetched.Partition
+	r.Offset = fetched.Offset
+	r.Timestamp = fetched.Timestamp
 	r.Key, r.payload = cloneBoth(fetched.Key, fetched.Value)
 	text := string(fetched.Key) + string(id)
 	r.orderingKey, r.uuid = text[:len(fetched.Key)], text[len(fetched.Key):]
@@ -47,7 +49,9 @@ func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 }
 
 func (r *record) setMessage(msg *message.Message) {
-	r.uuid, r.payload, r.metadata = msg.UUID, msg.Payload, make([]entry, 0, len(msg.Metadata))
+	r.uuid = msg.UUID
+	r.payload = msg.Payload
+	r.metadata = make([]entry, 0, len(msg.Metadata))
 	for key, value := range msg.Metadata {
 		r.metadata = append(r.metadata, entry{key, value})
 	}
@@ -63,7 +67,8 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	}
 	if q.rules.KeyOf != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, r.Record))
-		r.orderingKey, r.keyed = q.rules.KeyOf(msg), err == nil
+		r.orderingKey = q.rules.KeyOf(msg)
+		r.keyed = err == nil
 	}
 	r.setMessage(msg)
 }
@@ -80,7 +85,8 @@ func (q *subscription) retryDecoding(r *record) {
 func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			msg, err = nil, fmt.Errorf("the Unmarshaler panicked: %v", p)
+			err = fmt.Errorf("the Unmarshaler panicked: %v", p)
+			msg = nil
 		}
 	}()
 	switch msg, err = q.cfg.Unmarshaler.Unmarshal(cloneRecord(r)); {
@@ -97,8 +103,10 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 // setID gives msg the ID of its record, unless that would displace the fallback that the application's
 // MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
 func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
-	needed, replaced := true, false
-	if msg.UUID = recordID(r); q.rules.MessageID != nil {
+	needed := true
+	replaced := false
+	msg.UUID = recordID(r)
+	if q.rules.MessageID != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, describe(r)))
 		needed, replaced = modapi.UUIDUse(q.rules.MessageID, msg)
 	}
@@ -125,7 +133,9 @@ func describe(r *kgo.Record) modapi.Record {
 // waiting message must not keep in memory.
 func cloneRecord(r *kgo.Record) *kgo.Record {
 	clone := *r
-	clone.Key, clone.Value, clone.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), make([]kgo.RecordHeader, len(r.Headers))
+	clone.Key = bytes.Clone(r.Key)
+	clone.Value = bytes.Clone(r.Value)
+	clone.Headers = make([]kgo.RecordHeader, len(r.Headers))
 	for i, h := range r.Headers {
 		clone.Headers[i] = kgo.RecordHeader{Key: strings.Clone(h.Key), Value: bytes.Clone(h.Value)}
 	}

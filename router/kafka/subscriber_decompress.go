@@ -36,7 +36,8 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	}
 	batch, err := d.inner.Decompress(src, codec)
 	d.buffered += len(batch)
-	d.in, d.out = d.in+int64(len(src)), d.out+int64(len(batch))
+	d.in = d.in + int64(len(src))
+	d.out = d.out + int64(len(batch))
 	return batch, err
 }
 
@@ -58,7 +59,9 @@ func (d *decompressor) notePoll(taken, left int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	// left omits a fetch that is still being decompressed, so it counts only after a refusal has ended that.
-	if d.buffered = max(d.buffered-taken, 0); d.refused {
-		d.buffered, d.refused = left, false
+	d.buffered = max(d.buffered-taken, 0)
+	if d.refused {
+		d.buffered = left
+		d.refused = false
 	}
 }

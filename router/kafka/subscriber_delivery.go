@@ -82,7 +82,8 @@ func (q *subscription) run() {
 	}
 	q.deliveries.Go(q.dispatch)
 	for {
-		if q.member.Load().run(); q.ctx.Err() != nil {
+		q.member.Load().run()
+		if q.ctx.Err() != nil {
 			break
 		}
 		// A franz-go client does not follow a topic that is recreated.

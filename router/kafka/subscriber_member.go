@@ -89,7 +89,8 @@ func (q *subscription) join(seeds ...string) error {
 		abort()
 		return err
 	}
-	m.client, m.step = client, min(maxStep, client.OptValue(kgo.RebalanceTimeout).(time.Duration)/4)
+	m.step = min(maxStep, client.OptValue(kgo.RebalanceTimeout).(time.Duration)/4)
+	m.client = client
 	close(m.created)
 	q.member.Store(m)
 	return nil
@@ -132,7 +133,8 @@ func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[str
 	logAssigned.Log(m.logger, m.fields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.joined, m.groupErr = true, nil
+	m.joined = true
+	m.groupErr = nil
 	m.topicExisted.Store(true)
 	for _, number := range added[m.topic] {
 		one := map[string][]int32{m.topic: {number}}
@@ -157,7 +159,9 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 				return fmt.Errorf("read the offset of partition %d: %w", p.Partition, err)
 			}
 			if a := m.assigned[p.Partition]; a != nil {
-				if a.committed, a.resumed = p.Offset, p.Offset >= 0; p.Metadata != nil {
+				a.committed = p.Offset
+				a.resumed = p.Offset >= 0
+				if p.Metadata != nil {
 					a.metadata = *p.Metadata
 				}
 				m.scheduler.seek(a.partition, kgo.EpochOffset{Epoch: -1, Offset: p.Offset})
@@ -211,7 +215,8 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	for _, a := range released {
 		a.cancel()
 	}
-	if awaitIdle(context.Background(), released, m.step/5); commit {
+	awaitIdle(context.Background(), released, m.step/5)
+	if commit {
 		m.commit(context.Background())
 	}
 	m.committing.Lock() // a commit in progress must not continue under the next assignment

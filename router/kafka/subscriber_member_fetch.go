@@ -76,7 +76,7 @@ func (m *member) isDeleted(id topicID) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, m.step)
 	defer cancel()
 	current, err := m.findTopic(ctx)
-	return errors.Is(err, kerr.UnknownTopicOrPartition) || err == nil && current != id
+	return errors.Is(err, kerr.UnknownTopicOrPartition) || (err == nil && current != id)
 }
 
 // receive notes the state of a polled partition. It returns nil if the records must be ignored.
@@ -87,12 +87,14 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	m.topicID = cmp.Or(m.topicID, id)
 	a := m.assigned[p.Partition]
 	if a != nil && len(p.Records) > 0 {
-		a.end, a.backlog = p.HighWatermark, cmp.Or(a.backlog, p.HighWatermark)
+		a.end = p.HighWatermark
+		a.backlog = cmp.Or(a.backlog, p.HighWatermark)
 		if m.isForeign(a) {
 			m.switched.Store(true)
 		}
 		if m.isStale(a.metadata) {
-			err, p.Records = kerr.OffsetOutOfRange, nil
+			err = kerr.OffsetOutOfRange
+			p.Records = nil
 		}
 	}
 	m.mu.Unlock()
@@ -143,7 +145,10 @@ func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
 	m.client.SetOffsets(map[string]map[int32]kgo.EpochOffset{m.topic: {number: to}})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	a.metadata, a.resumed, a.committed, a.backlog = "", false, -1, 0
+	a.metadata = ""
+	a.resumed = false
+	a.committed = -1
+	a.backlog = 0
 }
 
 // schedule decodes the records for the scheduler, and returns their size.
@@ -156,8 +161,10 @@ func (m *member) schedule(batch fetched) (size int) {
 		}
 		if !f.Attrs.IsControl() {
 			r := m.decode(f)
-			r.position, r.mayRepeat = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}, f.Offset < batch.backlog
-			r.arrived, size = now, size+r.size
+			r.mayRepeat = f.Offset < batch.backlog
+			r.position = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}
+			r.arrived = now
+			size = size + r.size
 			records = append(records, r)
 		}
 	}

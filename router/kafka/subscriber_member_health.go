@@ -35,7 +35,9 @@ func (m *member) monitor(ctx context.Context) {
 	m.mu.Lock()
 	for number, end := range ends {
 		a := assigned[number]
-		if a.end, a.oldest = end, oldest[number]; a.err != nil {
+		a.end = end
+		a.oldest = oldest[number]
+		if a.err != nil {
 			failing = append(failing, number)
 		}
 	}
@@ -73,7 +75,8 @@ const maxFailedCommits = 5
 
 func (m *member) ping(ctx context.Context) error {
 	m.mu.Lock()
-	err, joined := m.groupErr, m.joined
+	err := m.groupErr
+	joined := m.joined
 	for _, a := range m.assigned {
 		err = cmp.Or(err, a.err)
 	}

@@ -18,7 +18,9 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 		return id, fmt.Errorf("no broker answers: %w", err)
 	}
 	for _, t := range response.Topics {
-		if id, err = t.TopicID, kerr.ErrorForCode(t.ErrorCode); err == nil {
+		err = kerr.ErrorForCode(t.ErrorCode)
+		id = t.TopicID
+		if err == nil {
 			m.topicExisted.Store(true)
 		}
 	}
@@ -47,10 +49,12 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitio
 		return offsets, nil
 	}
 	request := kmsg.NewPtrListOffsetsRequest()
-	request.IsolationLevel, request.Topics = kind.isolation, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
+	request.IsolationLevel = kind.isolation
+	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
 	for _, number := range partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = number, kind.timestamp
+		p.Partition = number
+		p.Timestamp = kind.timestamp
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
 	response, err := request.RequestWith(ctx, client)

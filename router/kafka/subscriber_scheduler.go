@@ -138,7 +138,9 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 	}
 	for _, r := range records {
 		s.arrivals++
-		r.partition, r.arrival, r.inKey.Value = p, s.arrivals, r
+		r.partition = p
+		r.arrival = s.arrivals
+		r.inKey.Value = r
 		p.unfinished.push(r)
 		p.bytes += r.size
 		s.bytes += r.size
@@ -206,7 +208,8 @@ func (s *scheduler) finish(r *record) {
 	defer s.mu.Unlock()
 	p := r.partition
 	p.unfinished.remove(r)
-	if p.bytes -= r.size; !p.isStopped() {
+	p.bytes -= r.size
+	if !p.isStopped() {
 		s.bytes -= r.size
 	}
 	if p.full && p.unfinished.len <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2 {
@@ -221,7 +224,8 @@ func (s *scheduler) finish(r *record) {
 func (s *scheduler) fail(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.endDelivery(r); r.partition.isStopped() {
+	s.endDelivery(r)
+	if r.partition.isStopped() {
 		s.releaseKey(r)
 	}
 }
@@ -257,7 +261,8 @@ func (l *slot) request() (granted <-chan struct{}) {
 	if slices.Contains(l.resuming, l) { // the parts of a split message share their slot
 		return l.granted
 	}
-	if l.granted = make(chan struct{}); l.held || l.record.slot != l {
+	l.granted = make(chan struct{})
+	if l.held || l.record.slot != l {
 		close(l.granted)
 	} else if !l.record.partition.isStopped() {
 		l.resuming = append(l.resuming, l)
@@ -284,7 +289,8 @@ func (s *scheduler) stop(p *partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bytes -= p.bytes
-	if close(p.stopped); p.running == 0 {
+	close(p.stopped)
+	if p.running == 0 {
 		close(p.idle)
 	}
 	if p.full { // franz-go would remember that across assignments
@@ -334,7 +340,8 @@ func (s *scheduler) endDelivery(r *record) {
 		for _, parked := range p.parked {
 			s.enqueue(parked)
 		}
-		p.stalledBy, p.parked = nil, nil
+		p.stalledBy = nil
+		p.parked = nil
 	}
 	r.slot = nil
 }
@@ -352,7 +359,8 @@ func (l *slot) release() {
 	l.held = false
 	l.running--
 	p := l.record.partition
-	if p.running--; p.running == 0 && p.isStopped() {
+	p.running--
+	if p.running == 0 && p.isStopped() {
 		close(p.idle)
 	}
 	l.grant()
@@ -381,7 +389,8 @@ type recordList struct {
 }
 
 func (l *recordList) push(r *record) {
-	if r.older = l.newest; r.older == nil {
+	r.older = l.newest
+	if r.older == nil {
 		l.oldest = r
 	} else {
 		r.older.newer = r
@@ -401,7 +410,9 @@ func (l *recordList) remove(r *record) {
 	} else {
 		r.newer.older = r.older
 	}
-	r.older, r.newer = nil, nil // a retained context must not keep other records in memory
+	// a retained context must not keep other records in memory
+	r.older = nil
+	r.newer = nil
 	l.len--
 }
 

@@ -29,9 +29,12 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 		failed
 	)
 	for seed := range uint64(50) {
-		random, s := rand.New(rand.NewPCG(seed, 0)), newScheduler(inFlight)
+		random := rand.New(rand.NewPCG(seed, 0))
+		s := newScheduler(inFlight)
 		assign := func() *partition { return newPartition(t.Context(), func(bool) {}) }
-		partitions, states, ends := []*partition{assign(), assign()}, map[*record]state{}, map[*partition]int64{}
+		partitions := []*partition{assign(), assign()}
+		states := map[*record]state{}
+		ends := map[*partition]int64{}
 		var unfinished []*record
 		in := func(wanted ...state) []*record {
 			return slices.DeleteFunc(slices.Clone(unfinished), func(r *record) bool { return !slices.Contains(wanted, states[r]) })
@@ -79,7 +82,8 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 			case op < 39:
 				withAny(in(running), func(r *record) {
 					first := !stalled(r.partition) && !r.partition.isStopped()
-					if require.Equal(t, first, r.slot.Stall()); first {
+					require.Equal(t, first, r.slot.Stall())
+					if first {
 						states[r] = stalling
 					}
 				})
@@ -98,7 +102,8 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 }
 
 func TestB16_YieldedSlotIsRegainedWithinTheLimit(t *testing.T) {
-	s, p := newScheduler(1), newPartition(t.Context(), func(bool) {})
+	s := newScheduler(1)
+	p := newPartition(t.Context(), func(bool) {})
 	for offset, key := range []string{"a", "a", "b", "c"} {
 		addRecord(s, p, int64(offset), key, 1)
 	}
@@ -119,7 +124,8 @@ func TestB16_YieldedSlotIsRegainedWithinTheLimit(t *testing.T) {
 
 func TestB16_PartitionIsFullAtEitherLimit(t *testing.T) {
 	for size, limit := range map[int]int64{1: maxPartitionRecords + 4, 1 << 20: 8} {
-		s, full := newScheduler(1), false
+		s := newScheduler(1)
+		full := false
 		p := newPartition(t.Context(), func(now bool) { full = now })
 		for offset := range limit {
 			require.False(t, full)
@@ -134,7 +140,8 @@ func TestB16_PartitionIsFullAtEitherLimit(t *testing.T) {
 }
 
 func TestB16_AllPartitionsShareALimitInBytes(t *testing.T) {
-	s, p := newScheduler(1), newPartition(t.Context(), func(bool) {})
+	s := newScheduler(1)
+	p := newPartition(t.Context(), func(bool) {})
 	addRecord(s, p, 0, "a", maxBytes/2)
 	require.True(t, s.needsRecords())
 	addRecord(s, newPartition(t.Context(), func(bool) {}), 0, "b", maxBytes/2)
@@ -146,7 +153,8 @@ func TestB16_AllPartitionsShareALimitInBytes(t *testing.T) {
 }
 
 func TestB16_TruncatedRecordDoesNotCommitPastItsReplacement(t *testing.T) {
-	s, p := newScheduler(2), newPartition(t.Context(), func(bool) {})
+	s := newScheduler(2)
+	p := newPartition(t.Context(), func(bool) {})
 	addRecord(s, p, 10, "a", 1)
 	addRecord(s, p, 5, "b", 1)
 	require.EqualValues(t, 5, s.position(p).Offset)
@@ -159,7 +167,9 @@ func TestStoredFormats(t *testing.T) {
 	}
 	require.Equal(t, "orders/2/41/0607660e66df8cc5", recordID(r))
 	require.JSONEq(t, `{"topic":"orders","partition":2,"offset":41,"timestamp_ms":1000,"key":"aw==","headers":[["aA==","/w=="]]}`, encodeOriginal(r))
-	r.Topic, r.Partition, r.Offset = strings.Repeat("t", 249), 1<<31-1, 1<<63-1
+	r.Topic = strings.Repeat("t", 249)
+	r.Partition = 1<<31 - 1
+	r.Offset = 1<<63 - 1
 	require.LessOrEqual(t, len(recordID(r)), 255)
 }
 

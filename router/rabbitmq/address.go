@@ -41,7 +41,7 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 	nodes := make([]node, len(addresses))
 	for i, address := range addresses {
 		uri, err := amqp.ParseURI(address) // err is not reported, because it can quote the password
-		if err != nil || !customDial && (strings.Contains(uri.Host, ",") || !isPort(uri.Port)) {
+		if err != nil || (!customDial && (strings.Contains(uri.Host, ",") || !isPort(uri.Port))) {
 			position := ""
 			if len(addresses) > 1 {
 				position = fmt.Sprintf(" (address %d of %d)", i+1, len(addresses))

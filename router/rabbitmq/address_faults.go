@@ -41,10 +41,11 @@ func isMalformedList(address string) bool {
 	if parts == nil {
 		return false
 	}
-	userInfo, rest := parts[1], parts[3]
+	userInfo := parts[1]
+	rest := parts[3]
 	credentials, after, _ := strings.Cut(userInfo, "@")
 	between, repeated := strings.CutSuffix(after, credentials)
-	return repeated && hostAndSeparator.MatchString(between) || hostInUserInfo.MatchString(userInfo) || hostInPath.MatchString(rest)
+	return (repeated && hostAndSeparator.MatchString(between)) || hostInUserInfo.MatchString(userInfo) || hostInPath.MatchString(rest)
 }
 
 // syntaxFault returns the most likely fault of an invalid address.
@@ -53,7 +54,8 @@ func syntaxFault(address string) string {
 	if parts == nil {
 		return schemeFault
 	}
-	host, rest := parts[2], parts[3]
+	host := parts[2]
+	rest := parts[3]
 	_, port, _ := strings.Cut(host[strings.LastIndex(host, "]")+1:], ":")
 	// If an @ follows, the supposed port is probably the start of a password that contains a slash.
 	if n, err := strconv.Atoi(port); port != "" && (err != nil || !isPort(n)) && !strings.Contains(rest, "@") {

@@ -168,10 +168,13 @@ func (c *connection) dial(a *attempt) {
 		a.err = ErrClosed
 		return
 	}
-	c.conn, c.wire, a.conn = conn, w, conn
+	c.conn = conn
+	c.wire = w
+	a.conn = conn
 	c.blocked.Store(false)
 	// Register both listeners before any caller can use the connection.
-	blockings, closing := conn.NotifyBlocked(make(chan amqp.Blocking, 1)), conn.NotifyClose(make(chan *amqp.Error, 1))
+	blockings := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
+	closing := conn.NotifyClose(make(chan *amqp.Error, 1))
 	watched := make(chan struct{})
 	c.watched = watched
 	c.watchers.Go(func() {
@@ -293,7 +296,8 @@ func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closin
 func (c *connection) close() {
 	c.mu.Lock()
 	c.closed = true
-	conn, w := c.conn, c.wire
+	conn := c.conn
+	w := c.wire
 	c.conn = nil
 	c.mu.Unlock()
 	c.stopDialing()

@@ -46,7 +46,8 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 		wire  *wire
 		err   error
 	}
-	nodes, results := c.nodes, make(chan result)
+	nodes := c.nodes
+	results := make(chan result)
 	errs := make([]error, len(nodes))
 	roundOver := make(chan struct{})
 	defer close(roundOver)
@@ -169,7 +170,8 @@ func dialInterruptibly(ctx context.Context, dial func(network, address string) (
 	case <-ctx.Done():
 	}
 	go func() {
-		if <-returned; err == nil {
+		<-returned
+		if err == nil {
 			_ = conn.Close()
 		}
 	}()

@@ -145,7 +145,8 @@ func fits(p amqp.Publishing) error {
 // Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
 func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	msg := message.NewMessage("", d.Body)
-	metadata, id := msg.Metadata, ""
+	metadata := msg.Metadata
+	id := ""
 	for name, value := range d.Headers {
 		if name == m.uuidHeader() {
 			id = text(value)

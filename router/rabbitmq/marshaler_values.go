@@ -132,7 +132,8 @@ func readable(s string) string {
 // have a special meaning if the message were republished: a name that starts with "amqp." would
 // become an AMQP property, and CC or BCC would make the broker route extra copies again.
 func key(name string) string {
-	if name = strings.ReplaceAll(strings.ToValidUTF8(name, "?"), "\x00", "?"); strings.HasPrefix(name, reserved) || copies[name] {
+	name = strings.ReplaceAll(strings.ToValidUTF8(name, "?"), "\x00", "?")
+	if strings.HasPrefix(name, reserved) || copies[name] {
 		return "header." + name
 	}
 	return name

@@ -101,7 +101,8 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	for at := 0; at < len(messages); {
 		b := p.nextBatch(topic, messages[at:], errs[at:])
 		left := p.send(b)
-		if at += b.taken - left; at < len(messages) {
+		at += b.taken - left
+		if at < len(messages) {
 			waits.Go(b.wait) // the next batch may need the slots that this batch holds
 		} else {
 			b.wait()
@@ -130,7 +131,8 @@ func (p *Publisher) send(b *batch) (left int) {
 	if err != nil {
 		return b.fail(err)
 	}
-	if b.dropOversized(channel.frame); len(b.publications) == 0 {
+	b.dropOversized(channel.frame)
+	if len(b.publications) == 0 {
 		return 0
 	}
 	// Do not set the mandatory flag for a delayed-message exchange. That plugin returns every
@@ -162,7 +164,9 @@ func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 			return nil, outboxstore.Unavailable(err)
 		}
 		p.mu.Lock()
-		p.channel, p.declared = channel, map[string]bool{"": true} // the default exchange always exists
+		// the default exchange always exists
+		p.channel = channel
+		p.declared = map[string]bool{"": true}
 		p.mu.Unlock()
 	}
 	if b.exchange != "" {

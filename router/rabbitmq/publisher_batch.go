@@ -49,7 +49,8 @@ const maxBatch = 64
 func (p *Publisher) nextBatch(topic string, messages []*message.Message, results []error) *batch {
 	b := &batch{publisher: p, exchange: p.cfg.Exchange.GenerateName(topic), key: p.cfg.Publish.GenerateRoutingKey(topic)}
 	ctx, cancel := context.WithTimeout(messages[0].Context(), p.cfg.ConfirmTimeout)
-	b.ctx, b.release = ctx, append(b.release, cancel)
+	b.ctx = ctx
+	b.release = append(b.release, cancel)
 	size := min(len(messages), maxBatch, max(1, p.cfg.MaxInFlight/4))
 	b.publications = make([]*publication, 0, size)
 	for i, msg := range messages {
@@ -69,7 +70,8 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 		}
 		b.publications = append(b.publications, &publication{returnKey: k, at: i, written: written, result: &results[i]})
 		b.taken++
-		if b.exclusive = suspected; suspected {
+		b.exclusive = suspected
+		if suspected {
 			break
 		}
 	}

@@ -40,7 +40,8 @@ func TestWatermillsSuite(t *testing.T) {
 	pubSubConfig := func(group string) wmamqp.Config {
 		return wmamqp.NewDurablePubSubConfig(url, wmamqp.GenerateQueueNameTopicNameWithSuffix(group))
 	}
-	rounds, full := 1, os.Getenv("WATERMILL_INBOX_FULL") != ""
+	rounds := 1
+	full := os.Getenv("WATERMILL_INBOX_FULL") != ""
 	if full {
 		rounds = 10
 	}

@@ -110,7 +110,8 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	policy := transport.PolicyIn(ctx)
 	q.riskLogger = policy.Attach(s.logger)
 	q.warnOfSharedQueue(policy)
-	if q.warnOfSettings(); policy.Failing() {
+	q.warnOfSettings()
+	if policy.Failing() {
 		// The router is about to fail. Prefetched messages would move closer to the delivery limit.
 		running = true
 		go q.idle()
@@ -271,7 +272,7 @@ func (s *Subscriber) InOrder() bool { return s.cfg.InFlight == 1 }
 // Queue.Arguments has a dead-letter exchange and an x-delivery-limit below attempts.
 func (s *Subscriber) DeadLetters(attempts int) bool {
 	limit, limited := integer(s.cfg.Queue.Arguments["x-delivery-limit"])
-	return s.cfg.Consume.NoRequeueOnNack || limited && s.cfg.hasDeadLetterExchange() && limit >= 0 && limit < int64(attempts)
+	return s.cfg.Consume.NoRequeueOnNack || (limited && s.cfg.hasDeadLetterExchange() && limit >= 0 && limit < int64(attempts))
 }
 
 // integer converts a queue argument of any built-in integer type to int64.
@@ -349,7 +350,8 @@ func (q *subscription) run(c *consumer) {
 			return
 		}
 		if errors.Is(why, errSuspended) {
-			if c, why = q.consume(q.ctx); why == nil {
+			c, why = q.consume(q.ctx)
+			if why == nil {
 				q.report(c, nil)
 				continue
 			}
@@ -406,7 +408,10 @@ func (q *subscription) again(delays *backoff.ExponentialBackOff) *consumer {
 
 func pausesOf(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
 	b := backoff.NewExponentialBackOff()
-	b.InitialInterval, b.MaxInterval, b.Multiplier, b.RandomizationFactor = r.BackoffInitialInterval, r.BackoffMaxInterval, r.BackoffMultiplier, r.BackoffRandomizationFactor
+	b.InitialInterval = r.BackoffInitialInterval
+	b.MaxInterval = r.BackoffMaxInterval
+	b.Multiplier = r.BackoffMultiplier
+	b.RandomizationFactor = r.BackoffRandomizationFactor
 	b.Reset()
 	return b
 }

@@ -39,7 +39,7 @@ func (b *broker) Ack(tag uint64, multiple bool) error {
 		b.wrong = append(b.wrong, tag)
 	}
 	for t := range b.outstanding {
-		if t == tag || multiple && t < tag {
+		if t == tag || (multiple && t < tag) {
 			b.take(t, b.acked)
 		}
 	}

@@ -44,7 +44,8 @@ type SubscriberConfig struct {
 func (c *SubscriberConfig) setDefaults() {
 	c.Marshaler = marshalerOf(c.Config)
 	if c.InFlight == 0 {
-		if c.InFlight = c.Consume.Qos.PrefetchCount; c.InFlight <= 1 {
+		c.InFlight = c.Consume.Qos.PrefetchCount
+		if c.InFlight <= 1 {
 			c.InFlight = 16
 		}
 	}

@@ -104,7 +104,8 @@ func (c *consumer) start() (err error) {
 	if err := c.channel.Qos(prefetch, cfg.Consume.Qos.PrefetchSize, cfg.Consume.Qos.Global); err != nil {
 		return fmt.Errorf("set the prefetch count: %w", err)
 	}
-	if c.tag = cfg.Consume.Consumer; c.tag == "" {
+	c.tag = cfg.Consume.Consumer
+	if c.tag == "" {
 		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer
 	}
 	c.deliveries, err = c.channel.Consume(c.queue, c.tag, false, cfg.Consume.Exclusive, cfg.Consume.NoLocal, cfg.Consume.NoWait, c.arguments())
@@ -171,7 +172,8 @@ func (c *consumer) handOver() error {
 				return nil
 			}
 			if c.narrow > 0 {
-				if c.narrow--; c.narrow == 0 && !c.inOrder() {
+				c.narrow--
+				if c.narrow == 0 && !c.inOrder() {
 					if err := c.widen(); err != nil {
 						return err
 					}
@@ -258,7 +260,8 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		c.handRescue(p)
 		return true
 	}
-	if c.rescuesWaiting.Wait(); !c.hand(msg) {
+	c.rescuesWaiting.Wait()
+	if !c.hand(msg) {
 		p.cancel()
 		c.waiting = append(c.waiting, p.tag)
 		return false
@@ -276,12 +279,14 @@ func (c *consumer) handRescue(p *passed) {
 	c.rescuesWaiting.Add(1)
 	go func() {
 		sent := c.hand(p.msg)
-		if c.rescuesWaiting.Done(); sent {
+		c.rescuesWaiting.Done()
+		if sent {
 			c.await(p)
 			return
 		}
 		defer c.handed.Done()
-		if c.delayRequeue(0); !c.returnsOnClose() {
+		c.delayRequeue(0)
+		if !c.returnsOnClose() {
 			c.acks.giveBack(p.tag)
 		}
 	}()

@@ -34,7 +34,8 @@ func undecodable(why error) bool {
 // lostOverMessages counts the connection losses caused by messages that the driver cannot decode.
 func (c *connection) lostOverMessages() int64 {
 	c.mu.Lock()
-	conn, watched := c.conn, c.watched
+	conn := c.conn
+	watched := c.watched
 	c.mu.Unlock()
 	if conn != nil && conn.IsClosed() {
 		<-watched

@@ -74,8 +74,11 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delive
 	// wait in their lanes.
 	if k.tag <= c.rescueUpTo.Load() {
 		c.trackRescue(msg)
-	} else if c.awaitRescued(); c.channel.IsClosed() {
-		c.halt()
+	} else {
+		c.awaitRescued()
+		if c.channel.IsClosed() {
+			c.halt()
+		}
 	}
 	c.acks.handed(k.tag)
 	c.handed.Add(1)

@@ -151,9 +151,11 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 			if !open {
 				return others
 			}
-			if left--; !c.needsRescue(d) {
+			left--
+			if !c.needsRescue(d) {
 				c.acks.handed(d.DeliveryTag) // keeps the acks of later messages from covering it
-				if others = append(others, d); !d.Redelivered {
+				others = append(others, d)
+				if !d.Redelivered {
 					return others
 				}
 				continue
@@ -180,7 +182,8 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 }
 
 func (q *subscription) endScan() {
-	if q.scanned = true; q.rescue != nil {
+	q.scanned = true
+	if q.rescue != nil {
 		q.awaitRescued()
 		q.rescue.Done()
 	}

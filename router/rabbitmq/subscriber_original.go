@@ -25,7 +25,8 @@ func init() {
 // original encodes an AMQP delivery, without its payload, as a string. [Subscriber.reread] uses the
 // string to unmarshal the message again when it is replayed.
 func original(d amqp.Delivery) string {
-	d.Acknowledger, d.Body = nil, nil
+	d.Acknowledger = nil
+	d.Body = nil
 	d.Headers, _ = replace(d.Headers, nil, void{}).(amqp.Table)
 	var written strings.Builder
 	text := base64.NewEncoder(base64.StdEncoding, &written)

@@ -71,7 +71,8 @@ func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 	own := queueUser{queueOf(q.subscriber.cfg.Connection.AmqpURI, q.queue), policy, q.riskLogger, q.fields()}
 	others := own.subscribe(q.ctx.Done())
-	if q.shared = len(others) > 0; !q.shared {
+	q.shared = len(others) > 0
+	if !q.shared {
 		return
 	}
 	logQueueShared.Log(own.logger, own.fields)

@@ -39,14 +39,17 @@ type passed struct {
 // await waits for the handler's ack or nack and sends it to the broker.
 func (c *consumer) await(p *passed) {
 	defer p.cancel()
-	msg, tag := p.msg, p.tag
-	gone, back := false, false
+	msg := p.msg
+	tag := p.tag
+	gone := false
+	back := false
 	select {
 	case <-msg.Acked():
 		c.suspendBeforeAck()
 		c.acks.ack(tag)
 	case <-msg.Nacked():
-		if back = p.givenBack.Load(); !back {
+		back = p.givenBack.Load()
+		if !back {
 			c.fail(tag, !c.subscriber.cfg.Consume.NoRequeueOnNack && !p.ctx.Receipt.Unreadable.Rejected())
 		}
 	case <-c.gone:
@@ -55,7 +58,8 @@ func (c *consumer) await(p *passed) {
 	if back { // delay in a goroutine, so that the message's slot is freed
 		go func() {
 			defer c.handed.Done()
-			if c.delayRequeue(redeliveryDelay(p.headers)); !c.returnsOnClose() && !c.suspendByClosing() {
+			c.delayRequeue(redeliveryDelay(p.headers))
+			if !c.returnsOnClose() && !c.suspendByClosing() {
 				c.acks.giveBack(tag)
 			}
 		}()
@@ -124,7 +128,8 @@ func (c *consumer) ending() bool {
 // fail rejects a message whose handler has failed.
 func (c *consumer) fail(tag uint64, requeue bool) {
 	if requeue {
-		if c.delayRequeue(0); c.returnsOnClose() {
+		c.delayRequeue(0)
+		if c.returnsOnClose() {
 			return
 		}
 	}

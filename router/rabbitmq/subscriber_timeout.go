@@ -56,7 +56,7 @@ func (q *subscription) ownTimeout() time.Duration {
 func closesAtTimeout(version string) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
-	return err == nil && (major < 4 || major == 4 && minor < 3)
+	return err == nil && (major < 4 || (major == 4 && minor < 3))
 }
 
 // arguments returns the arguments of basic.consume. They override a timeout that could change the
@@ -119,7 +119,8 @@ func (a *acks) openRange() (oldest, newest uint64) {
 	defer a.mu.Unlock()
 	oldest = math.MaxUint64
 	for tag := range a.open {
-		oldest, newest = min(oldest, tag), max(newest, tag)
+		oldest = min(oldest, tag)
+		newest = max(newest, tag)
 	}
 	return oldest, newest
 }

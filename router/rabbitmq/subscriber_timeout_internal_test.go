@@ -35,7 +35,8 @@ func TestB15_ConsumerTimeoutSettings(t *testing.T) {
 		},
 	} {
 		s := &Subscriber{}
-		s.cfg.Queue.Arguments, s.cfg.Consume.Arguments = test.queue, maps.Clone(test.consume)
+		s.cfg.Queue.Arguments = test.queue
+		s.cfg.Consume.Arguments = maps.Clone(test.consume)
 		q := &subscription{subscriber: s, connection: &connection{conn: &amqp.Connection{Properties: amqp.Table{"version": test.version}}}}
 		if !test.unkeyed {
 			q.keyOf = func(*message.Message) string { return "key" }
@@ -50,7 +51,8 @@ func TestB15_ConsumerTimeoutSettings(t *testing.T) {
 
 func TestB15_OnlyAnOverdueMessageTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, overdue := &acks{open: map[uint64]struct{}{}}, make(chan bool, 1)
+		a := &acks{open: map[uint64]struct{}{}}
+		overdue := make(chan bool, 1)
 		go func() { overdue <- a.awaitOverdue(30*time.Minute, t.Context().Done()) }()
 		time.Sleep(time.Hour)
 		for tag := range uint64(10) {

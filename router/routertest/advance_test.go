@@ -53,7 +53,8 @@ func TestAdvanceRunsEverythingInOrder(t *testing.T) {
 func TestBackoffIsExact(t *testing.T) {
 	t.Parallel()
 	for _, aside := range []router.Switch{router.On, router.Off} {
-		h, r := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Aside: aside}}), &recorder{failing: "1"}
+		h := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Aside: aside}})
+		r := &recorder{failing: "1"}
 		h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
 		require.ErrorIs(t, h.Deliver("in", msg("1")), errDown)
 		for i, pause := range []time.Duration{2 * time.Second, 10 * time.Second, time.Minute, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour} {
@@ -83,7 +84,8 @@ func TestRealTimeDoesNotRunRetries(t *testing.T) {
 
 func TestRequestedDelayEndsInADeadMessage(t *testing.T) {
 	t.Parallel()
-	h, runs := routertest.New(t), 0
+	h := routertest.New(t)
+	runs := 0
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { runs++; return backoff.RetryAfter(3600) })
 	require.Error(t, h.Deliver("in", msg("1")))
 	require.Error(t, h.Advance(7*time.Hour))
@@ -106,7 +108,8 @@ func TestFailedMessageBlocksLaterMessages(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			h, r := routertest.New(t, oneTry), &recorder{failing: "a1"}
+			h := routertest.New(t, oneTry)
+			r := &recorder{failing: "a1"}
 			h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, c.cfg), r.handle)
 			require.ErrorIs(t, h.Deliver("in", msg("a1"), msg("a2")), errDown)
 			require.NoError(t, h.Deliver("in", msg("b1")))
@@ -125,7 +128,8 @@ func TestFailedMessageBlocksLaterMessages(t *testing.T) {
 
 func TestNackedMessageIsRedelivered(t *testing.T) {
 	t.Parallel()
-	h, r := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, MaxAttempts: 3}}), &recorder{failing: "1"}
+	h := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, MaxAttempts: 3}})
+	r := &recorder{failing: "1"}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
 	require.ErrorIs(t, h.Deliver("in", msg("1")), errDown)
 	assert.Len(t, r.runs, 3)
@@ -135,7 +139,8 @@ func TestNackedMessageIsRedelivered(t *testing.T) {
 func TestEndlessNacksWaitForAdvance(t *testing.T) {
 	t.Parallel()
 	for ordered, after := range map[router.Switch][]string{router.Off: {"1"}, router.On: {"1", "2"}} {
-		h, r := routertest.New(t, oneTry), &recorder{failing: "1"}
+		h := routertest.New(t, oneTry)
+		r := &recorder{failing: "1"}
 		h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, router.SubscriberConfig{EnableInbox: router.Off, Ordered: ordered}), r.handle)
 		require.ErrorIs(t, h.Deliver("in", msg("1"), msg("2")), errDown)
 		assert.Len(t, r.runs, 25+2-len(after))
@@ -163,7 +168,8 @@ func TestTransientErrorOfAStoredMessage(t *testing.T) {
 // The router holds a message that it cannot store as dead. That backoff follows the clock too.
 func TestBackoffAfterAFailedWrite(t *testing.T) {
 	t.Parallel()
-	h, r := routertest.New(t), &recorder{failing: "1"}
+	h := routertest.New(t)
+	r := &recorder{failing: "1"}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(m *message.Message) error { return middleware.Permanent(r.handle(m)) })
 	_, err := h.DB.Exec(`CREATE TRIGGER full BEFORE INSERT ON inbox_stored BEGIN SELECT raise(ABORT, 'full'); END`)
 	require.NoError(t, err)

@@ -101,7 +101,8 @@ func (c *clock) sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	current, moved := make(map[rowID]entry, len(rows)), []row(nil)
+	current := make(map[rowID]entry, len(rows))
+	moved := []row(nil)
 	if len(rows) != len(c.rows) {
 		c.changes++
 	}
@@ -121,14 +122,16 @@ func (c *clock) sync(ctx context.Context) error {
 		case e.due > c.now && r.dueAt < now+margin.Microseconds():
 			e.dueAt = now + 2*margin.Microseconds()
 		}
-		if current[r.rowID] = e; e.row != r {
+		current[r.rowID] = e
+		if e.row != r {
 			moved = append(moved, e.row)
 		}
 	}
 	if err := c.tables.setDue(ctx, moved); err != nil {
 		return err
 	}
-	c.rows, c.synced = current, now
+	c.rows = current
+	c.synced = now
 	c.backoffs.Clear()
 	return nil
 }
@@ -141,7 +144,8 @@ func (c *clock) dueTime(r row, now int64) int64 {
 	const millisecond, second = 1e3, 1e6
 	// The application chose the due time between the last sync and now, so its delay is between
 	// these bounds. SQLite's clock is up to a millisecond behind.
-	least, most := r.dueAt-now-millisecond, r.dueAt-c.synced+millisecond
+	least := r.dueAt - now - millisecond
+	most := r.dueAt - c.synced + millisecond
 	if least <= 0 {
 		return c.now
 	}

@@ -22,13 +22,15 @@ import (
 // cloudEventKey identifies an event by its source and id, in binary or structured mode.
 func cloudEventKey(msg *message.Message) (tenant, key string) {
 	// These are Kafka's header names. Use the exact names that your broker delivers.
-	source, id := msg.Metadata.Get("ce_source"), msg.Metadata.Get("ce_id")
+	source := msg.Metadata.Get("ce_source")
+	id := msg.Metadata.Get("ce_id")
 	if source == "" && id == "" {
 		var event struct{ SpecVersion, Source, ID string }
 		if err := json.Unmarshal(msg.Payload, &event); err != nil || event.SpecVersion == "" {
 			return "", ""
 		}
-		source, id = event.Source, event.ID
+		source = event.Source
+		id = event.ID
 	}
 	// Unmarshal replaces invalid UTF-8 with U+FFFD, which could make different IDs equal.
 	if source == "" || id == "" || strings.ContainsRune(source+id, '\uFFFD') {
@@ -75,7 +77,8 @@ func (e cloudEvent) message(uuid string) *message.Message {
 }
 
 func TestCloudEventsRecipe(t *testing.T) {
-	event, binary := structuredEvent("/shop", "1"), binaryEvent("/shop", "1", "{}")
+	event := structuredEvent("/shop", "1")
+	binary := binaryEvent("/shop", "1", "{}")
 	long := strings.Repeat("/shop", 200)
 	truncated := cloudEvent{payload: strings.TrimSuffix(event.payload, "}")}
 	noID := cloudEvent{payload: `{"specversion":"1.0","source":"/shop"}`}
@@ -116,7 +119,8 @@ func TestCloudEventsRecipe(t *testing.T) {
 		})
 	}
 	for name, test := range tests {
-		first, second := test.first.message("first"), test.second.message("second")
+		first := test.first.message("first")
+		second := test.second.message("second")
 		require.NoError(t, h.Deliver(name, first, second, first, second), name)
 		require.Equal(t, []string{test.first.payload, test.second.payload}[:test.runs], handled[name], name)
 		require.Empty(t, h.Dead(), name)
@@ -125,7 +129,8 @@ func TestCloudEventsRecipe(t *testing.T) {
 
 func TestCloudEventsRecipeKeepsTheKeyOnRetry(t *testing.T) {
 	h := routertest.New(t, router.Config{Strict: true})
-	failure, successes := errors.New("unavailable"), 0
+	failure := errors.New("unavailable")
+	successes := 0
 	h.Router.AddConsumerHandler("billing", "events", withCloudEvents(h.Subscriber), func(*message.Message) error {
 		if failure == nil {
 			successes++

@@ -44,7 +44,8 @@ func TestMessagesAreCopied(t *testing.T) {
 	t.Parallel()
 	h := routertest.New(t)
 	h.Router.AddHandler("h", "in", h.Subscriber, "out", nil, func(m *message.Message) ([]*message.Message, error) {
-		m.Payload[0], m.Metadata["color"] = 'X', m.Metadata["color"]+" and blue"
+		m.Payload[0] = 'X'
+		m.Metadata["color"] = m.Metadata["color"] + " and blue"
 		return []*message.Message{m}, nil
 	})
 	m := msg("abc")
@@ -61,7 +62,8 @@ func TestMessagesAreCopied(t *testing.T) {
 
 func TestMessagesThatTheTestCommits(t *testing.T) {
 	t.Parallel()
-	h, r := routertest.New(t), &recorder{}
+	h := routertest.New(t)
+	r := &recorder{}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
 
 	commit(t, h, "in", "outbox", 0)
@@ -92,7 +94,8 @@ func TestErrorsNameTheHandler(t *testing.T) {
 	h := routertest.New(t, router.Config{Retry: router.Retry{Interval: time.Hour}})
 	tries := 0
 	h.Router.AddHandler("flaky", "in", h.Subscriber, "out", nil, func(m *message.Message) ([]*message.Message, error) {
-		if tries++; tries < 3 {
+		tries++
+		if tries < 3 {
 			return nil, errDown
 		}
 		return []*message.Message{m}, nil
@@ -107,7 +110,8 @@ func TestErrorsNameTheHandler(t *testing.T) {
 
 func TestReplay(t *testing.T) {
 	t.Parallel()
-	h, r := routertest.New(t, router.Config{Service: "shop"}), &recorder{failing: "1"}
+	h := routertest.New(t, router.Config{Service: "shop"})
+	r := &recorder{failing: "1"}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(m *message.Message) error { return middleware.Permanent(r.handle(m)) })
 	require.ErrorIs(t, h.Deliver("in", msg("1")), errDown)
 	dead := h.Dead()
@@ -136,7 +140,8 @@ func TestSubscriberSettings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			h, r := routertest.New(t), &recorder{failing: "b"}
+			h := routertest.New(t)
+			r := &recorder{failing: "b"}
 			cfg.IdempotencyKey = func(m *message.Message) (string, string) { return "", strings.ToLower(m.UUID) }
 			h.Router.AddHandler("h", "in", router.Configure(h.Subscriber, cfg), "out", nil, func(m *message.Message) ([]*message.Message, error) {
 				return []*message.Message{msg(m.UUID)}, r.handle(m)
@@ -159,7 +164,8 @@ func TestBatchHandler(t *testing.T) {
 		func(_ context.Context, batch []*message.Message) (out []*message.Message, err error) {
 			batches = append(batches, fmt.Sprint(ids(batch)))
 			for _, m := range batch {
-				if out = append(out, msg(m.UUID)); m.UUID == failing {
+				out = append(out, msg(m.UUID))
+				if m.UUID == failing {
 					return nil, errDown
 				}
 			}
@@ -208,7 +214,9 @@ func TestCQRS(t *testing.T) {
 
 func TestHandlersCanBeAddedAndStopped(t *testing.T) {
 	t.Parallel()
-	h, first, late := routertest.New(t), &recorder{}, &recorder{}
+	h := routertest.New(t)
+	first := &recorder{}
+	late := &recorder{}
 	assert.Empty(t, h.Dead())
 	handler := h.Router.AddConsumerHandler("first", "in", h.Subscriber, first.handle)
 	require.NoError(t, h.Deliver("in", msg("1")))

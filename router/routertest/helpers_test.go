@@ -44,7 +44,8 @@ type recorder struct {
 }
 
 func (r *recorder) handle(m *message.Message) error {
-	if r.runs = append(r.runs, m.UUID); m.UUID == r.failing {
+	r.runs = append(r.runs, m.UUID)
+	if m.UUID == r.failing {
 		return errDown
 	}
 	return nil
@@ -103,7 +104,8 @@ func (f *fakeT) logged() string {
 
 // runFake runs test and its cleanup on a fakeT.
 func runFake(t *testing.T, test func(testing.TB)) *fakeT {
-	f, done := &fakeT{TB: t}, make(chan struct{})
+	f := &fakeT{TB: t}
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		test(f)

@@ -63,7 +63,8 @@ func TestHandlerWithAPublisherCausesNoWarning(t *testing.T) {
 
 func TestOmittedStoreIsNotAdded(t *testing.T) {
 	t.Parallel()
-	h, r := routertest.New(t, router.Config{Outbox: outboxstore.New(reuse(routertest.New(t)).UnitOfWork)}), &recorder{}
+	h := routertest.New(t, router.Config{Outbox: outboxstore.New(reuse(routertest.New(t)).UnitOfWork)})
+	r := &recorder{}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
 	require.NoError(t, h.Deliver("in", msg("1"), msg("1")))
 	assert.Len(t, r.runs, 2, "a service without an inbox does not deduplicate")

@@ -36,7 +36,8 @@ func (h *Harness) sendTicks() (ran bool, err error) {
 		if err != nil {
 			return ran, fmt.Errorf("cannot append a recurring message: %w", err)
 		}
-		s.due, ran = next.UnixMicro()-h.clock.began, true
+		s.due = next.UnixMicro() - h.clock.began
+		ran = true
 	}
 	if !ran {
 		return false, nil

@@ -10,12 +10,14 @@ import (
 )
 
 func TestF3_RescheduleCountsFromTheCurrentTime(t *testing.T) {
-	h, r := routertest.New(t, oneTry), &recorder{failing: "retried"}
+	h := routertest.New(t, oneTry)
+	r := &recorder{failing: "retried"}
 	h.Router.AddConsumerHandler("billing", "orders", h.Subscriber, r.handle)
 	commit(t, h, "orders", "scheduled", time.Hour)
 	require.NoError(t, h.Advance(30*time.Minute))
 	require.ErrorIs(t, h.Deliver("orders", msg("retried")), errDown)
-	r.runs, r.failing = nil, ""
+	r.runs = nil
+	r.failing = ""
 
 	_, err := h.Outbox.Reschedule(t.Context(), "orders", "scheduled", time.Now().Add(2*time.Hour))
 	require.NoError(t, err)

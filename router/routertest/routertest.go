@@ -188,7 +188,8 @@ func (h *Harness) newDead() (seqs []int64, err error) {
 			return seqs, err
 		}
 		for _, row := range page {
-			if filter.After = row.Seq; !h.oldDead[row.Seq] {
+			filter.After = row.Seq
+			if !h.oldDead[row.Seq] {
 				seqs = append(seqs, row.Seq)
 			}
 		}

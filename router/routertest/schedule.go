@@ -109,7 +109,9 @@ func (h *Harness) resumeHeld() (ran bool, err error) {
 			return ran, nil
 		}
 		s := h.held[i]
-		h.held, s.idle, ran = slices.Delete(h.held, i, i+1), false, true
+		h.held = slices.Delete(h.held, i, i+1)
+		s.idle = false
+		ran = true
 		close(s.hold.wake)
 		if err := h.finish(s); err != nil {
 			return ran, err
@@ -209,10 +211,13 @@ func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
 			h.backlog = slices.DeleteFunc(h.backlog, func(other *pending) bool { return other == p })
 		} else if !failed && h.t.Failed() { // t.Fatal ends only the handler's goroutine
 			return fmt.Errorf("the test failed in %s", id)
-		} else if p.nacks++; p.nacks == maxNacks {
-			h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", id, maxNacks)
-			// The router can reject a message before the middleware that records deliveries.
-			h.call.set(id, cmp.Or(h.call.failures[id], fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks)))
+		} else {
+			p.nacks++
+			if p.nacks == maxNacks {
+				h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", id, maxNacks)
+				// The router can reject a message before the middleware that records deliveries.
+				h.call.set(id, cmp.Or(h.call.failures[id], fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks)))
+			}
 		}
 		return nil
 	}

@@ -51,7 +51,8 @@ func New(t testing.TB, config ...router.Config) *Harness {
 		cfg = config[0]
 	}
 	h := &Harness{t: t, broker: &broker{}, queues: &queues{}, timeout: cmp.Or(cfg.CloseTimeout, 30*time.Second)}
-	h.Subscriber, h.Publisher = subscriber{h.broker}, publisher{h.broker}
+	h.Subscriber = subscriber{h.broker}
+	h.Publisher = publisher{h.broker}
 	if err := h.setUp(cfg); err != nil {
 		t.Fatalf("routertest: %v", err)
 	}
@@ -96,7 +97,7 @@ func (h *Harness) setUp(cfg router.Config) error {
 func replacePublishers(cfg *router.Config, publisher message.Publisher) {
 	// If only the routes have publishers, the service does not forward other topics.
 	routed := slices.ContainsFunc(cfg.Routes, func(r router.Route) bool { return r.Publisher != nil })
-	if cfg.Publisher != nil || cfg.Outbox != nil && !routed {
+	if cfg.Publisher != nil || (cfg.Outbox != nil && !routed) {
 		cfg.Publisher = publisher
 	}
 	cfg.Routes = slices.Clone(cfg.Routes)

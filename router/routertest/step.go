@@ -80,7 +80,8 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 	case <-earlier:
 		return nil
 	case s.hold = <-s.holds:
-		s.due, h.held = h.clock.after(s.hold.delay), append(h.held, s)
+		s.due = h.clock.after(s.hold.delay)
+		h.held = append(h.held, s)
 	case <-s.done:
 		done = true
 	case <-time.After(h.timeout):

@@ -44,7 +44,8 @@ func acceptSides(t *T, rows int) []side {
 				db.empty(t)
 			}
 			count := `SELECT count(*) FROM ` + table
-			n, before := t.size(16_000), db.count(t, count)
+			n := t.size(16_000)
+			before := db.count(t, count)
 			took := parallel(t, workers, n, func(context.Context, int) error { return send(watermill.NewULID()) })
 			require.Equal(t, before+n, db.count(t, count), "stored messages")
 			return figures{name: rate(n, took)}

@@ -116,16 +116,20 @@ func compareSamples(b benchmark, program string, now, old map[string][]float64) 
 	var all []comparison
 	for _, l := range b.lines {
 		missing := func(name string) bool { return len(old[name]) == 0 || len(old[name]) != len(now[name]) }
-		if missing(l.ours) || l.baseline != "" && (missing(l.baseline) || len(now[l.baseline]) != len(now[l.ours])) {
+		if missing(l.ours) || (l.baseline != "" && (missing(l.baseline) || len(now[l.baseline]) != len(now[l.ours]))) {
 			continue
 		}
 		c := comparison{Program: program, ID: l.id, What: l.what + " (" + l.unit + ")", Ours: spread(divide(now[l.ours], old[l.ours]))}
-		newValues, oldValues := now[l.ours], old[l.ours]
+		newValues := now[l.ours]
+		oldValues := old[l.ours]
 		if l.baseline != "" {
-			newValues, oldValues = divide(newValues, now[l.baseline]), divide(oldValues, old[l.baseline])
-			c.Ratio, c.Baseline = new(spread(divide(newValues, oldValues))), new(spread(divide(now[l.baseline], old[l.baseline])))
+			newValues = divide(newValues, now[l.baseline])
+			oldValues = divide(oldValues, old[l.baseline])
+			c.Ratio = new(spread(divide(newValues, oldValues)))
+			c.Baseline = new(spread(divide(now[l.baseline], old[l.baseline])))
 		}
-		c.New, c.Old = spread(newValues).Median, spread(oldValues).Median
+		c.New = spread(newValues).Median
+		c.Old = spread(oldValues).Median
 		all = append(all, c)
 	}
 	return all

@@ -32,7 +32,8 @@ func durableMemory(t *T, name string, backlog int) side {
 	db := newDatabase(t)
 	pool := newPool(t, db.dsn, 1)
 	work := max(1, min(t.size(1500), backlog/2))
-	missing, sent := backlog, 0
+	missing := backlog
+	sent := 0
 	return func(t *T) figures {
 		sendAll(t, singleInbox, pool, missing)
 		sent += missing
@@ -49,9 +50,11 @@ func durableMemory(t *T, name string, backlog int) side {
 }
 
 func hotKeyMemory(t *T, name string, backlog int) side {
-	q, db := newQueue(t), newDatabase(t)
+	q := newQueue(t)
+	db := newDatabase(t)
 	work := max(1, min(t.size(800), backlog/2))
-	sent, handled := 0, 0
+	sent := 0
+	handled := 0
 	return func(t *T) figures {
 		ids := make([]string, backlog-(sent-handled))
 		for i := range ids {

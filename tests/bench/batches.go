@@ -28,7 +28,8 @@ func batchCases() []benchmark {
 }
 
 func batchSides(t *T, d driver) []side {
-	c, n := openConsuming(t, d), t.size(6000)
+	c := openConsuming(t, d)
+	n := t.size(6000)
 	return []side{
 		func(t *T) figures { return figures{"ours": c.measure(t, n, true, c.batches(c.one))} },
 		func(t *T) figures { return figures{"ours, one statement": c.measure(t, n, true, c.batches(c.all))} },

@@ -130,7 +130,8 @@ func stockSubscriber(t *T, prefetch int) message.Subscriber {
 // stockPublisher returns watermill-amqp's publisher with confirms enabled.
 func stockPublisher(t *T, channels int) message.Publisher {
 	config := stockConfig(t, 1)
-	config.Publish.ConfirmDelivery, config.Publish.ChannelPoolSize = true, channels
+	config.Publish.ConfirmDelivery = true
+	config.Publish.ChannelPoolSize = channels
 	publisher, err := wmamqp.NewPublisher(config, watermill.NopLogger{})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, publisher.Close()) })

@@ -27,22 +27,27 @@ func drawChart(path string, results []result) error {
 	}
 	p := plot.New()
 	p.Title.Text = "Throughput over the baseline (median, quartiles)"
-	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, ratioTicks{}
+	p.X.Scale = plot.LogScale{}
+	p.X.Tick.Marker = ratioTicks{}
 	p.Add(plotter.NewGrid())
 
 	medians := make(plotter.XYs, len(lines))
 	bounds := quartileBars{XYs: medians, XErrors: make(plotter.XErrors, len(lines))}
 	labels := make([]string, len(lines))
-	least, most := 1.0, 1.0
+	least := 1.0
+	most := 1.0
 	for i, l := range lines {
 		y := float64(len(lines) - 1 - i) // draw the first row at the top
 		medians[i] = plotter.XY{X: l.Value.Median, Y: y}
 		bounds.XErrors[i].Low, bounds.XErrors[i].High = l.Value.Median-l.Value.Low, l.Value.High-l.Value.Median
 		labels[len(lines)-1-i] = fmt.Sprintf("%s  %s", l.ID, l.What)
-		least, most = min(least, l.Value.Low), max(most, l.Value.High)
+		least = min(least, l.Value.Low)
+		most = max(most, l.Value.High)
 	}
-	p.X.Min, p.X.Max = least*0.9, most*1.15
-	p.Y.Min, p.Y.Max = -0.7, float64(len(lines))-0.3
+	p.X.Min = least * 0.9
+	p.X.Max = most * 1.15
+	p.Y.Min = -0.7
+	p.Y.Max = float64(len(lines)) - 0.3
 	p.NominalY(labels...)
 
 	even, err := plotter.NewLine(plotter.XYs{{X: 1, Y: p.Y.Min}, {X: 1, Y: p.Y.Max}})

@@ -110,7 +110,8 @@ func (c *consuming) measureIDs(t *T, ids []string, inbox bool, open func(t *T) r
 }
 
 func consumingSides(t *T, d driver) []side {
-	c, n := openConsuming(t, d), t.size(4000)
+	c := openConsuming(t, d)
+	n := t.size(4000)
 	deduplicator := func(t *T) message.HandlerMiddleware {
 		known, err := wm.NewMapExpiringKeyRepository(time.Hour)
 		require.NoError(t, err)

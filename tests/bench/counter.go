@@ -31,7 +31,9 @@ func (c *counter) Publish(topic string, messages ...*message.Message) error {
 func (c *counter) reaches(n int) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.published, c.goal, c.reached = 0, n, make(chan struct{})
+	c.published = 0
+	c.goal = n
+	c.reached = make(chan struct{})
 	return c.reached
 }
 

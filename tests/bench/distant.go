@@ -34,7 +34,8 @@ func (d distant) Publish(string, ...*message.Message) error {
 func (distant) Close() error { return nil }
 
 func distantSides(t *T) []side {
-	o, q := newOutbox(t), newQueue(t)
+	o := newOutbox(t)
+	q := newQueue(t)
 	confirmed, err := newConfirmedPublisher(newDelayProxy(t, t.rabbitmq, brokerLatency).url)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, confirmed.Close()) })

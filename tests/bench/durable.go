@@ -190,7 +190,8 @@ func durableSides(t *T, delay time.Duration) []side {
 // drain handles a backlog of n messages, and returns the time from the first handler call to the last commit.
 func drain(t *T, db database, q jobQueue, pool *pgxpool.Pool, n int) time.Duration {
 	var calls atomic.Int64
-	first, last := make(chan time.Time, 1), make(chan struct{})
+	first := make(chan time.Time, 1)
+	last := make(chan struct{})
 	defer background(t, func(ctx context.Context) error {
 		return q.consume(ctx, pool, func() {
 			call := calls.Add(1)

@@ -23,9 +23,11 @@ func eventCases() []benchmark {
 }
 
 func eventSides(t *T) []side {
-	c, n := openConsuming(t, libPQ), t.size(4000)
+	c := openConsuming(t, libPQ)
+	n := t.size(4000)
 	c.a = libPQ.open(t, c.db.dsn, workers+4) // extra connections for the forwarder
-	events, publisher := newQueue(t), confirmedPublisher(t)
+	events := newQueue(t)
+	publisher := confirmedPublisher(t)
 	// returning measures handlers that return an event each, with the forwarder in the same process.
 	returning := func(name string, open func(t *T) message.Subscriber) side {
 		return func(t *T) figures {

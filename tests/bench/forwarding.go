@@ -59,11 +59,15 @@ func forwardingCases() []benchmark {
 }
 
 func brokerSides(t *T) []side {
-	o, q := newOutbox(t), newQueue(t)
-	publisher, loops := confirmedPublisher(t), newLoops(t)
+	o := newOutbox(t)
+	q := newQueue(t)
+	publisher := confirmedPublisher(t)
+	loops := newLoops(t)
 	stockCounter := &counter{Publisher: stockPublisher(t, 1)}
 	stock := newStock(o.database, stockCounter)
-	n, few := t.size(20_000), t.size(4000) // Watermill's forwarder gets fewer messages, which favors it: each poll sorts the backlog
+	// Watermill's forwarder gets fewer messages, which favors it: each poll sorts the backlog
+	n := t.size(20_000)
+	few := t.size(4000)
 
 	measure := func(name string, keep bool, forward func(t *T, keep bool) time.Duration) side {
 		return func(t *T) figures {
@@ -127,7 +131,8 @@ func (l loops) run(t *T, o *outbox, keep bool) time.Duration {
 }
 
 func claimSides(t *T) []side {
-	o, n := newOutbox(t), t.size(40_000)
+	o := newOutbox(t)
+	n := t.size(40_000)
 	nothing := func(context.Context, []handRow) error { return nil }
 	return []side{
 		func(t *T) figures {
@@ -180,7 +185,9 @@ func (slow) Publish(_ string, messages ...*message.Message) error {
 func (slow) Close() error { return nil }
 
 func slowSides(t *T) []side {
-	o, n, few := newOutbox(t), t.size(20_000), t.size(2000)
+	o := newOutbox(t)
+	n := t.size(20_000)
+	few := t.size(2000)
 	ours := func(name string, keys int) side {
 		return func(t *T) figures {
 			o.fill(t, "topic", n, keys)
@@ -207,8 +214,10 @@ func slowSides(t *T) []side {
 // oneKeySides measures rows with a single ordering key. Each row waits for the previous confirm, so the round trip
 // limits the throughput.
 func oneKeySides(t *T) []side {
-	o, q := newOutbox(t), newQueue(t)
-	publisher, n := confirmedPublisher(t), t.size(1000)
+	o := newOutbox(t)
+	q := newQueue(t)
+	publisher := confirmedPublisher(t)
+	n := t.size(1000)
 	return []side{
 		func(t *T) figures {
 			q.empty(t)

@@ -125,13 +125,15 @@ func inboxGrowth(t *T, name string, rows int, ids idKind) side {
 			return err
 		})
 	}
-	n, round := t.size(timed), 0
+	n := t.size(timed)
+	round := 0
 	known := db.sample(t, n)
 	return func(t *T) figures {
 		before := db.count(t, `SELECT count(*) FROM inbox_messages`)
 		part := known[round%len(known)]
 		round++
-		f, start := figures{}, db.walPosition(t)
+		f := figures{}
+		start := db.walPosition(t)
 		f["stage "+name] = times(t, n, func(int) error { return begin(ids.fresh(), inbox.Fresh) })
 		f["wal "+name] = float64(db.walPosition(t)-start) / float64(n)
 		f["skip "+name] = times(t, n, func(i int) error { return begin(part[i], inbox.Duplicate) })

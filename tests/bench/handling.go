@@ -43,7 +43,8 @@ func handlingCases() []benchmark {
 }
 
 func freshSides(t *T, d driver) []side {
-	h, n := openHandling(t, d), t.size(4000)
+	h := openHandling(t, d)
+	n := t.size(4000)
 	return []side{
 		h.fresh("ours", n, true, deliverer(h.a)),
 		h.fresh("same", n, true, handWritten(h.a, sameStaging(t))),

@@ -127,9 +127,11 @@ func measureCase(ctx context.Context, b benchmark, s settings) result {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	t := &T{settings: s, ctx: ctx, cancel: cancel}
-	rounds, warmUp := s.rounds, 1
+	rounds := s.rounds
+	warmUp := 1
 	if s.short {
-		rounds, warmUp = 1, 0
+		rounds = 1
+		warmUp = 0
 	}
 	samples := map[string][]float64{}
 	t.protect(func() {

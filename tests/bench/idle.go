@@ -38,9 +38,11 @@ func idleSides(t *T) []side {
 	admin, err := sql.Open("postgres", t.postgres)
 	require.NoError(t, err)
 	keep(t, admin, 1)
-	handlers, window := 200, idleWindow
+	handlers := 200
+	window := idleWindow
 	if t.short {
-		handlers, window = 3, 0
+		handlers = 3
+		window = 0
 	}
 	databases := map[string]string{"many": startIdleRouter(t, handlers), "one": startIdleRouter(t, 1)}
 	count := func() figures {
@@ -53,7 +55,9 @@ func idleSides(t *T) []side {
 		}
 		return counts
 	}
-	before, since := figures{}, time.Now() // short mode counts the startup, so that it needs no window
+	// short mode counts the startup, so that it needs no window
+	before := figures{}
+	since := time.Now()
 	if !t.short {
 		time.Sleep(statisticsLag - idleWindow) // the warm-up round covers the rest
 	}
@@ -68,7 +72,8 @@ func idleSides(t *T) []side {
 		for name := range after {
 			found[name] = (after[name] - before[name]) / time.Since(since).Seconds()
 		}
-		before, since = after, time.Now()
+		before = after
+		since = time.Now()
 		return found
 	}}
 }

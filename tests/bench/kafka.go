@@ -108,7 +108,8 @@ func (b *kafkaBench) fill(t *T) {
 	require.NoError(t, kerr.ErrorForCode(created.Topics[0].ErrorCode))
 	t.Cleanup(func() {
 		drop := kmsg.NewPtrDeleteTopicsRequest()
-		drop.TopicNames, drop.Topics = []string{b.topic}, []kmsg.DeleteTopicsRequestTopic{{Topic: &b.topic}}
+		drop.TopicNames = []string{b.topic}
+		drop.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &b.topic}}
 		_, err := drop.RequestWith(context.Background(), client)
 		require.NoError(t, err)
 	})
@@ -134,7 +135,8 @@ func (b *kafkaBench) measure(t *T, name string, consume func(ctx context.Context
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	began, allRan := sync.OnceValue(readUsage), make(chan struct{})
+	began := sync.OnceValue(readUsage)
+	allRan := make(chan struct{})
 	var runs atomic.Int64
 	running.Go(func() {
 		defer cancel()
@@ -157,7 +159,8 @@ func (b *kafkaBench) measure(t *T, name string, consume func(ctx context.Context
 	for ctx.Err() == nil && b.db.count(t, `SELECT count(*) FROM effects`) < b.messages {
 		time.Sleep(time.Millisecond)
 	}
-	before, after := began(), readUsage()
+	before := began()
+	after := readUsage()
 	cancel()
 	running.Wait()
 	b.db.requireHandled(t, b.messages, true)

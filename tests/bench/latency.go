@@ -46,11 +46,13 @@ func latencySides(t *T) []side {
 
 // latencySide sends n messages one at a time, each after a random delay of up to pause.
 func latencySide(t *T, name string, n int, pause time.Duration, start func(*T, *outbox) (stop func())) side {
-	o, q := newOutbox(t), newQueue(t)
+	o := newOutbox(t)
+	q := newQueue(t)
 	deliveries, err := q.channel.Consume(q.name, "", true, true, false, false, nil)
 	require.NoError(t, err)
 	if t.short {
-		pause, n = time.Millisecond, 3
+		pause = time.Millisecond
+		n = 3
 	}
 	send := func(t *T) time.Duration {
 		id := watermill.NewULID()

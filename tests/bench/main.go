@@ -163,7 +163,8 @@ func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, o
 		return err
 	}
 	order := rand.New(rand.NewPCG(o.seed, 0))
-	results, failed := []result{}, 0
+	results := []result{}
+	failed := 0
 	for _, b := range chosen {
 		if ctx.Err() != nil {
 			return ctx.Err()

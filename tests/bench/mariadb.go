@@ -26,7 +26,9 @@ func mariaDBCases() []benchmark {
 				{"M", "MariaDB, … / transaction without an inbox", "msg/s", "ours", "plain", target{}},
 			},
 			open: func(t *T) []side {
-				m, p, n := openHandling(t, mariaDB), openHandling(t, libPQ), t.size(4000)
+				m := openHandling(t, mariaDB)
+				p := openHandling(t, libPQ)
+				n := t.size(4000)
 				return []side{
 					m.fresh("ours", n, true, deliverer(m.a)),
 					m.fresh("bare", n, true, handWritten(m.a, mariaStaging)),
@@ -43,8 +45,11 @@ func mariaDBCases() []benchmark {
 				{"M", "MariaDB, skipping a duplicate / hand-written, bare INSERT", "msg/s", "ours", "bare", target{}},
 			},
 			open: func(t *T) []side {
-				m, p, n := openHandling(t, mariaDB), openHandling(t, libPQ), t.size(6000)
-				onMaria, onPostgres := m.handled(t, n), p.handled(t, n)
+				m := openHandling(t, mariaDB)
+				p := openHandling(t, libPQ)
+				n := t.size(6000)
+				onMaria := m.handled(t, n)
+				onPostgres := p.handled(t, n)
 				return []side{
 					m.again("ours", onMaria, deliverer(m.a)),
 					m.again("bare", onMaria, handWritten(m.a, mariaStaging)),
@@ -60,7 +65,8 @@ func mariaDBCases() []benchmark {
 				{"M", "claim and complete without publishing, MariaDB / Postgres", "msg/s", "claimed", "postgres, claimed", target{}},
 			},
 			open: func(t *T) []side {
-				m, p := openHandling(t, mariaDB), openHandling(t, libPQ)
+				m := openHandling(t, mariaDB)
+				p := openHandling(t, libPQ)
 				return []side{m.producing("one"), m.forwarding("together", "claimed"), p.producing("postgres, one"), p.forwarding("postgres, together", "postgres, claimed")}
 			},
 		},

@@ -32,7 +32,8 @@ func memoryCases() []benchmark {
 const memoryWork = 5000
 
 func forwarderMemory(t *T, name string, backlog int) side {
-	o, q := newOutbox(t), newQueue(t)
+	o := newOutbox(t)
+	q := newQueue(t)
 	work := min(t.size(memoryWork), backlog/2)
 	o.fill(t, q.name, backlog, 0)
 	return func(t *T) figures {
@@ -49,7 +50,8 @@ func forwarderMemory(t *T, name string, backlog int) side {
 }
 
 func consumerMemory(t *T, name string, backlog int) side {
-	q, db := newQueue(t), newDatabase(t)
+	q := newQueue(t)
+	db := newDatabase(t)
 	work := min(t.size(memoryWork), backlog/2)
 	q.fill(t, newIDs(backlog))
 	return func(t *T) figures {

@@ -27,7 +27,8 @@ func newMeteredPool(t *T, dsn string) (*pgxpool.Pool, *meter) {
 	config, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
 	m := &meter{database: config.ConnConfig.Database, backends: map[uint32]time.Duration{}}
-	config.MaxConns, config.ConnConfig.Tracer = connections, m
+	config.MaxConns = connections
+	config.ConnConfig.Tracer = m
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
@@ -40,7 +41,8 @@ func (m *meter) reset() {
 	defer m.mu.Unlock()
 	m.statements = 0
 	for pid := range m.backends {
-		if m.backends[pid] = backendCPU(pid, m.database); m.backends[pid] == 0 {
+		m.backends[pid] = backendCPU(pid, m.database)
+		if m.backends[pid] == 0 {
 			delete(m.backends, pid)
 		}
 	}

@@ -112,7 +112,8 @@ func (o *outbox) handLoop(ctx context.Context, receipt string, batch int, writeB
 			if err := rows.Scan(&r.seq, &r.topic, &r.id, &r.payload, &r.meta); err != nil {
 				return err
 			}
-			claimed, seqs = append(claimed, r), append(seqs, r.seq)
+			claimed = append(claimed, r)
+			seqs = append(seqs, r.seq)
 		}
 		if rows.Err() != nil || len(claimed) == 0 {
 			return rows.Err()

@@ -36,10 +36,13 @@ func producerSides(t *T) []side {
 	t.Cleanup(startChild(t, childJob{Consume: db.dsn, Stored: "inbox"}).stop)
 	db.awaitListener(t, 0)
 	pool := newPool(t, db.dsn, connections)
-	on, off := newWork(pool), newWork(pool).WithoutNotifications()
-	size, pairs := sliceSize, t.size(32)
+	on := newWork(pool)
+	off := newWork(pool).WithoutNotifications()
+	size := sliceSize
+	pairs := t.size(32)
 	if t.short {
-		size, pairs = workers, 1
+		size = workers
+		pairs = 1
 	}
 
 	compare := func(name string, producer func(*uow.UnitOfWork) handle, verify func(t *T, n int)) side {

@@ -50,7 +50,8 @@ func publisherSides(t *T) []side {
 			}))
 		}
 	}
-	ours, window := confirmedPublisher(t), newPipeline(t, q.conn, 500)
+	ours := confirmedPublisher(t)
+	window := newPipeline(t, q.conn, 500)
 	bare := func(t *T, ids []string) float64 {
 		return rate(len(ids), parallel(t, 1, 1, func(ctx context.Context, _ int) error {
 			for _, id := range ids {

@@ -59,12 +59,13 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 	}
 	rounds := r.rounds()
 	for _, l := range b.lines {
-		ours, base := samples[l.ours], samples[l.baseline]
+		ours := samples[l.ours]
+		base := samples[l.baseline]
 		if strings.HasSuffix(l.ours, serverCPU) && min(len(ours), len(base)) < rounds {
 			r.Omitted = append(r.Omitted, l.id+": "+l.what)
 			continue
 		}
-		if len(ours) == 0 || l.baseline != "" && len(base) != len(ours) {
+		if len(ours) == 0 || (l.baseline != "" && len(base) != len(ours)) {
 			r.Error = fmt.Sprintf("nothing was measured for %q over %q", l.ours, l.baseline)
 			return r
 		}
@@ -77,7 +78,8 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 		lr.Value = spread(values)
 		if l.target.op != "" {
 			met := l.target.met(lr.Value.Median)
-			lr.Target, lr.Met = fmt.Sprintf("%s %g", l.target.op, l.target.bound), &met
+			lr.Target = fmt.Sprintf("%s %g", l.target.op, l.target.bound)
+			lr.Met = &met
 		}
 		r.Lines = append(r.Lines, lr)
 	}

@@ -40,7 +40,8 @@ func oneRound(f facts, measured ...benchmark) savedRun {
 	for _, b := range measured {
 		samples := map[string][]float64{}
 		for _, l := range b.lines {
-			samples[l.ours], samples[l.baseline] = []float64{1}, []float64{1}
+			samples[l.ours] = []float64{1}
+			samples[l.baseline] = []float64{1}
 		}
 		delete(samples, "")
 		saved.Results = append(saved.Results, judge(b, samples, nil))
@@ -70,7 +71,8 @@ func TestUpdateReplacesAndAppendsRows(t *testing.T) {
 }
 
 func TestSourceHasTheRoundsOfItsCaseAndTheKafkaBroker(t *testing.T) {
-	f, k := facts{{factCommit, "new"}, {factKafka, "kfake"}}, kafkaCases()
+	f := facts{{factCommit, "new"}, {factKafka, "kfake"}}
+	k := kafkaCases()
 	page, err := publishRuns(t, resultsPage("| X: other | 1 |\n", "1. old\n"), oneRound(f, k[0], k[1]), oneRound(f, k[0]))
 	require.NoError(t, err)
 	assert.Regexp(t, `(\| K1: .* \| 2 \|\n){3}(\| K2: .* \| 3 \|\n){3}`, page)

@@ -102,7 +102,8 @@ func steadyCase(id, what string, key func(string) string, ours func(*T, steadyRo
 func steadySide(t *T, c contender, key func(string) string) side {
 	db := newRiverDatabase(t)
 	pool, meter := newMeteredPool(t, db.dsn)
-	warmUp, n := t.size(50), t.size(550)
+	warmUp := t.size(50)
+	n := t.size(550)
 	return func(t *T) figures {
 		db.empty(t)
 		round := steadyRound{db, pool, key, make(arrivals, warmUp+n)}

@@ -121,7 +121,9 @@ const stockPoll = 10 * time.Millisecond
 func stockEvents(t *T, round steadyRound) service {
 	const topic = "outbox"
 	round.db.exec(t, `DROP TABLE IF EXISTS watermill_outbox, watermill_offsets_outbox`)
-	db, schema, logger := stdlib.OpenDBFromPool(round.pool), wmsql.DefaultPostgreSQLSchema{}, watermill.NopLogger{}
+	db := stdlib.OpenDBFromPool(round.pool)
+	schema := wmsql.DefaultPostgreSQLSchema{}
+	logger := watermill.NopLogger{}
 	inner, err := wmsql.NewSubscriber(db, wmsql.SubscriberConfig{
 		SchemaAdapter: schema, OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{}, PollInterval: stockPoll,
 	}, logger)

@@ -21,7 +21,8 @@ type sustainedSide struct {
 }
 
 func sustainedSides() []sustainedSide {
-	events, queues := []purgedTable{inboxRows, storedRows, outboxRows}, []string{"durable", "river"}
+	events := []purgedTable{inboxRows, storedRows, outboxRows}
+	queues := []string{"durable", "river"}
 	withIDs := append(slices.Clone(events), purgedTable{name: "outbox_messages_ids"})
 	return []sustainedSide{
 		{"postgres", "Inbox and outbox, PostgreSQL", []string{"postgres"}, postgresEngine, newDatabase, events, sustainedEvents(pgxNative)},
@@ -64,11 +65,11 @@ func validateSustained(o options) error {
 	switch {
 	case o.report && (len(o.from) == 0 || o.table != "" || o.sustained != 0):
 		return errors.New("-report needs -from, and cannot be combined with -table or -sustained")
-	case o.rate < 0 || o.rate > rateLimit || o.rate > 0 && o.sustained == 0:
+	case o.rate < 0 || o.rate > rateLimit || (o.rate > 0 && o.sustained == 0):
 		return fmt.Errorf("-rate is %d; use 1 to %d messages per second, with -sustained", o.rate, rateLimit)
 	case o.sustained == 0:
 		return nil
-	case o.sustained < time.Second || o.sustained > 8*time.Minute && o.sustained%time.Minute != 0:
+	case o.sustained < time.Second || (o.sustained > 8*time.Minute && o.sustained%time.Minute != 0):
 		return fmt.Errorf("-sustained is %s; use at least 1s, and whole minutes above 8m", o.sustained)
 	case o.table != "" || len(o.against) > 0:
 		return errors.New("-sustained cannot be combined with -table or -against")
@@ -103,7 +104,8 @@ func measureSustained(ctx context.Context, s settings, chosen []sustainedSide, o
 	for _, side := range chosen {
 		r := sustainedResult{Side: side.name, Title: side.title, Facts: found, schedule: schedule{s.sustained}}
 		var failure error
-		if r.Rate, failure = chooseRate(ctx, s, side, maxima, log); failure == nil {
+		r.Rate, failure = chooseRate(ctx, s, side, maxima, log)
+		if failure == nil {
 			r.Maximum = maxima[side.name]
 			failure = runScoped(ctx, s, func(t *T) { sustain(t, side, &r, log) })
 		}

@@ -66,7 +66,9 @@ func drawSustained(path string, results []sustainedResult) error {
 	}
 	legends[len(results)%2].Add("A snapshot is open, as during a backup", snapshotBand{})
 	for i, legend := range legends {
-		legend.Top, legend.Left, legend.Padding = true, true, 4
+		legend.Top = true
+		legend.Left = true
+		legend.Padding = 4
 		legend.Draw(draw.Crop(whole, 40+vg.Length(i)*width/2, 0, 0, -height))
 	}
 
@@ -79,8 +81,11 @@ func drawSustained(path string, results []sustainedResult) error {
 
 func timePanel(title string, f periodFigure, logarithmic bool, results []sustainedResult) *plot.Plot {
 	p, s, grid := plot.New(), results[0].schedule, plotter.NewGrid()
-	p.Title.Text, p.Title.Padding, p.X.Label.Text = title, 4, "minutes"
-	grid.Vertical.Color, grid.Horizontal.Color = nil, color.Gray{Y: 0xc8}
+	p.Title.Text = title
+	p.Title.Padding = 4
+	p.X.Label.Text = "minutes"
+	grid.Vertical.Color = nil
+	grid.Horizontal.Color = color.Gray{Y: 0xc8}
 	p.Add(snapshotBand{s}, grid)
 	for i, r := range results {
 		var points plotter.XYs
@@ -98,13 +103,17 @@ func timePanel(title string, f periodFigure, logarithmic bool, results []sustain
 		at := s.eighths(i).Minutes()
 		minutes = append(minutes, plot.Tick{Value: at, Label: fmt.Sprintf("%.3g", at)})
 	}
-	p.X.Min, p.X.Max, p.X.Tick.Marker = 0, s.Duration.Minutes(), minutes
+	p.X.Min = 0
+	p.X.Max = s.Duration.Minutes()
+	p.X.Tick.Marker = minutes
 	if !logarithmic || p.Y.Max <= 0 {
-		p.Y.Min, p.Y.Max = 0, max(1, p.Y.Max*1.1)
+		p.Y.Min = 0
+		p.Y.Max = max(1, p.Y.Max*1.1)
 		p.Y.Tick.Marker = wholeTicks(p.Y.Max)
 		return p
 	}
-	low, high := int(math.Floor(math.Log10(p.Y.Min))), int(math.Floor(math.Log10(p.Y.Max)))+1
+	low := int(math.Floor(math.Log10(p.Y.Min)))
+	high := int(math.Floor(math.Log10(p.Y.Max))) + 1
 	for e := low; e <= high; e++ {
 		decades = append(decades, plot.Tick{Value: math.Pow10(e), Label: strconv.FormatFloat(math.Pow10(e), 'f', -1, 64)})
 	}

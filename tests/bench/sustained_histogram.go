@@ -28,7 +28,8 @@ func (h *histogram) quantile(q float64) float64 {
 		total += float64(n)
 	}
 	for i, n := range h {
-		if seen += float64(n); n > 0 && seen >= q*total {
+		seen += float64(n)
+		if n > 0 && seen >= q*total {
 			return math.Pow(bucketGrowth, float64(i)+0.5) / 1000
 		}
 	}

@@ -113,7 +113,8 @@ func (l *ledger) backlog() int {
 func (l *ledger) takeLatencies() (taken histogram) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	taken, l.latencies = l.latencies, histogram{}
+	taken = l.latencies
+	l.latencies = histogram{}
 	return taken
 }
 
@@ -142,7 +143,10 @@ func (t *tally) add(id string) (n int, first bool) {
 
 // verify checks that each expected message occurred once, and that no other message occurred.
 func (t *tally) verify(what string, expected func(n int) bool) error {
-	lost, doubled, unexpected, example := 0, 0, t.unknown, ""
+	lost := 0
+	doubled := 0
+	unexpected := t.unknown
+	example := ""
 	for n, count := range t.counts {
 		switch want := expected(n); {
 		case want && count == 0:

@@ -71,7 +71,8 @@ func sleepUntil(ctx context.Context, at time.Time) bool {
 func measureMaximum(t *T, side sustainedSide) float64 {
 	length := min(t.sustained/4, 10*time.Second)
 	warmUp := length / 5
-	db, l := side.database(t), newLedger(int((warmUp+length).Seconds()*rateLimit), 0)
+	db := side.database(t)
+	l := newLedger(int((warmUp+length).Seconds()*rateLimit), 0)
 	s := side.open(t, db, schedule{t.sustained}, l)
 	stop := startSenders(t, s, l, func(ctx context.Context, n int) {
 		for ctx.Err() == nil && n-l.countSettled() > closedWindow {
@@ -79,7 +80,8 @@ func measureMaximum(t *T, side sustainedSide) float64 {
 		}
 	})
 	receive(t, time.After(warmUp))
-	began, before := time.Now(), l.countSettled()
+	began := time.Now()
+	before := l.countSettled()
 	receive(t, time.After(length))
 	maximum := rate(l.countSettled()-before, time.Since(began))
 	drainAndVerify(t, db, s, l, stop())
@@ -88,12 +90,14 @@ func measureMaximum(t *T, side sustainedSide) float64 {
 
 // drainAndVerify waits for the sent messages while they make progress, stops the service, and checks each message.
 func drainAndVerify(t *T, db database, s sustainedService, l *ledger, sent int) {
-	settled, progressed := 0, time.Now()
+	settled := 0
+	progressed := time.Now()
 	eventually(t, 100*time.Millisecond, func() bool {
 		if now := l.countSettled(); now > settled {
-			settled, progressed = now, time.Now()
+			settled = now
+			progressed = time.Now()
 		}
-		return settled >= sent && db.count(t, s.unfinished) == 0 || time.Since(progressed) > stallTimeout
+		return (settled >= sent && db.count(t, s.unfinished) == 0) || time.Since(progressed) > stallTimeout
 	})
 	s.stop()
 	assert.Zero(t, db.count(t, s.unfinished), "unfinished rows")

@@ -110,7 +110,8 @@ func (p *tableProbe) oldestAge(t *T) (seconds float64) {
 		query := fmt.Sprintf(p.engine.oldest, table.name, table.state, table.finishedAt, p.cursors[i])
 		require.NoError(t, p.conn.QueryRowContext(t.Context(), query).Scan(&cursor, &age), query)
 		if cursor.Valid {
-			p.cursors[i], seconds = cursor.String, max(seconds, age.Float64)
+			p.cursors[i] = cursor.String
+			seconds = max(seconds, age.Float64)
 		}
 	}
 	return seconds

@@ -151,9 +151,11 @@ func writeBesideRiver(out io.Writer, ours, river sustainedResult) {
 }
 
 func judgeRatio(value, base float64, goal target) (ratio, verdict string) {
-	ratio, verdict = "–", "not measured"
+	ratio = "–"
+	verdict = "not measured"
 	if value > 0 && base > 0 {
-		ratio, verdict = digits(value/base), "**missed**"
+		ratio = digits(value / base)
+		verdict = "**missed**"
 		if goal.met(value / base) {
 			verdict = "met"
 		}

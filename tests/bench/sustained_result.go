@@ -65,7 +65,9 @@ func (r *sustainedResult) summarize(latencies []histogram) {
 			sum.DatabaseCPU += p.DatabaseCPU
 			sum.ClientCPU += p.ClientCPU
 			sum.Autovacuums += p.Autovacuums
-			sum.End, sum.TableBytes, sum.PurgeLag = p.End, p.TableBytes, max(sum.PurgeLag, p.PurgeLag)
+			sum.End = p.End
+			sum.TableBytes = p.TableBytes
+			sum.PurgeLag = max(sum.PurgeLag, p.PurgeLag)
 		}
 		sum.P50, sum.P99 = merged.quantile(0.5), merged.quantile(0.99)
 		sum.Backlog, sum.LiveRows, sum.Heap = backlog.take(), rows.take(), heap.take()

@@ -17,7 +17,8 @@ func sustain(t *T, side sustainedSide, r *sustainedResult, log io.Writer) {
 	db := side.database(t)
 	tables := newTableProbe(t, db, side)
 	offered := int(r.Duration.Seconds() * float64(r.Rate))
-	l, latencies := newLedger(offered, r.Rate), make([]histogram, r.intervals())
+	l := newLedger(offered, r.Rate)
+	latencies := make([]histogram, r.intervals())
 	r.Intervals = make([]period, 0, r.intervals())
 	runtime.GC()
 	runtime.GC() // a sync.Pool releases its items in the second cycle
@@ -54,11 +55,17 @@ func sustain(t *T, side sustainedSide, r *sustainedResult, log io.Writer) {
 		receive(t, time.After(time.Until(end)))
 		latencies[i] = l.takeLatencies()
 		now := readTotals()
-		p.Messages, p.Autovacuums = now.settled-before.settled, now.autovacuums-before.autovacuums
-		p.DatabaseCPU, p.ClientCPU = now.database-before.database, now.client-before.client
-		p.P50, p.P99 = latencies[i].quantile(0.5), latencies[i].quantile(0.99)
-		p.Backlog, p.Heap, p.TableBytes = backlog.take(), heap.take(), tables.bytes(t)
-		r.Intervals, before = append(r.Intervals, p), now
+		p.Messages = now.settled - before.settled
+		p.Autovacuums = now.autovacuums - before.autovacuums
+		p.DatabaseCPU = now.database - before.database
+		p.ClientCPU = now.client - before.client
+		p.P50 = latencies[i].quantile(0.5)
+		p.P99 = latencies[i].quantile(0.99)
+		p.Backlog = backlog.take()
+		p.Heap = heap.take()
+		p.TableBytes = tables.bytes(t)
+		r.Intervals = append(r.Intervals, p)
+		before = now
 		writeInterval(log, p)
 	}
 	r.Sent = stop()
@@ -107,13 +114,16 @@ type average struct {
 func (a *average) add(v float64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.sum, a.n = a.sum+v, a.n+1
+	a.sum = a.sum + v
+	a.n = a.n + 1
 }
 
 // take returns the mean and resets it.
 func (a *average) take() (mean float64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	mean, a.sum, a.n = a.sum/max(a.n, 1), 0, 0
+	mean = a.sum / max(a.n, 1)
+	a.sum = 0
+	a.n = 0
 	return mean
 }

@@ -85,7 +85,8 @@ func startRouter(t *T, r *router.Router) (stop func()) {
 // sustainedEvents is a router whose handler writes a row and returns an event.
 func sustainedEvents(d driver) func(*T, database, schedule, *ledger) sustainedService {
 	return func(t *T, db database, s schedule, l *ledger) sustainedService {
-		a, broker := d.open(t, db.dsn, connections), make(localBroker)
+		a := d.open(t, db.dsn, connections)
+		broker := make(localBroker)
 		r := newSustainedRouter(t, s, router.Config{Inbox: inboxstore.New(a.work), Outbox: outboxstore.New(a.work), Publisher: l})
 		r.AddHandler(consumer, consumer, router.Configure(broker, router.SubscriberConfig{Ordered: router.Off}), "events", nil, func(msg *message.Message) ([]*message.Message, error) {
 			if err := a.effect(msg.Context(), msg.UUID); err != nil {
@@ -158,7 +159,8 @@ type uniqueWorker struct {
 func (w uniqueWorker) NextRetry(*river.Job[uniqueJob]) time.Time { return time.Now().Add(w.backoff) }
 
 func sustainedRiver(t *T, db database, s schedule, l *ledger) sustainedService {
-	pool, handlers := newPool(t, db.dsn, connections), river.NewWorkers()
+	pool := newPool(t, db.dsn, connections)
+	handlers := river.NewWorkers()
 	river.AddWorker(handlers, uniqueWorker{backoff: s.backoff(), Worker: river.WorkFunc(func(ctx context.Context, job *river.Job[uniqueJob]) error {
 		err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			if err := handleJob(ctx, l, job.Args.ID, pgxTx{tx}.effect); err != nil {

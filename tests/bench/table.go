@@ -21,7 +21,8 @@ func writeReport(out io.Writer, f facts, results []result, o options) {
 	}
 	p("\n| case | ours | baseline | ratio (quartiles) | target | verdict |")
 	p("|---|---|---|---|---|---|")
-	met, missed := 0, 0
+	met := 0
+	missed := 0
 	for _, r := range results {
 		if r.Error != "" {
 			p("| %s | | | | | **failed**: %s |", r.Case, strings.Join(strings.Fields(r.Error), " "))

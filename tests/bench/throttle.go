@@ -57,7 +57,8 @@ func (c throttled) sides(t *T) []side {
 		pools[i], meters[i] = newMeteredPool(t, db.dsn)
 	}
 	// The margins exclude the initial burst and the end of the backlog.
-	margin, n := t.size(c.ideal), t.size(8*c.ideal)
+	margin := t.size(c.ideal)
+	n := t.size(8 * c.ideal)
 	all := margin + n + margin
 	return []side{func(t *T) figures {
 		db.empty(t)

@@ -84,7 +84,8 @@ func (r *remote) latency(t *T) float64 {
 func idleLatencies(t *T, all []*remote, n int) figures {
 	pause := time.Second / time.Duration(len(all))
 	if t.short {
-		pause, n = time.Millisecond, 1
+		pause = time.Millisecond
+		n = 1
 	}
 	took := map[string][]float64{}
 	for range n {
@@ -103,7 +104,8 @@ func idleLatencies(t *T, all []*remote, n int) figures {
 func terminatedSides(t *T) []side {
 	all := []*remote{newRemote(t, "inbox"), newRemote(t, "outbox")}
 	return []side{func(t *T) figures {
-		meanwhile, terminated := figures{}, map[*remote]int{}
+		meanwhile := figures{}
+		terminated := map[*remote]int{}
 		for _, r := range all {
 			terminated[r] = r.db.awaitListener(t, 0)
 			r.db.exec(t, `SELECT pg_terminate_backend($1)`, terminated[r])

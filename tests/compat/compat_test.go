@@ -59,9 +59,13 @@ func TestD3_DatabasesOfEarlierReleases(t *testing.T) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			text, err := os.ReadFile(file)
 			require.NoError(t, err)
-			driver, dsn, d := "sqlite", "file:"+filepath.Join(t.TempDir(), "old.db")+"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)", dialect.SQLite
+			driver := "sqlite"
+			dsn := "file:" + filepath.Join(t.TempDir(), "old.db") + "?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
+			d := dialect.SQLite
 			if strings.Contains(file, "postgres") {
-				driver, dsn, d = "postgres", servicetest.PostgresDSN(t), dialect.Postgres
+				driver = "postgres"
+				dsn = servicetest.PostgresDSN(t)
+				d = dialect.Postgres
 			}
 			db, err := sqlx.Open(driver, dsn)
 			require.NoError(t, err)
@@ -83,8 +87,10 @@ func upgrade(t *testing.T, db *sql.DB, d dialect.Dialect) {
 }
 
 func requireOpens(t *testing.T, work *uow.UnitOfWork) {
-	in, out := inboxstore.New(work), outboxstore.New(work)
-	handled, published := &seen{}, &seen{}
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
+	handled := &seen{}
+	published := &seen{}
 	r, err := router.New(router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: published}, nil)
 	require.NoError(t, err)
 	broker := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)

@@ -40,7 +40,8 @@ func tree(t *testing.T, ending string) map[string]string {
 
 // Renaming or deleting a test must not leave its name in the documentation.
 func TestDocumentsNameTestsThatExist(t *testing.T) {
-	declared, name := map[string]bool{}, regexp.MustCompile(`(?:func |")((?:Test|Fuzz|Example|[A-D][0-9]+_)\w*)[("]`)
+	declared := map[string]bool{}
+	name := regexp.MustCompile(`(?:func |")((?:Test|Fuzz|Example|[A-D][0-9]+_)\w*)[("]`)
 	for path, text := range tree(t, ".go") {
 		if !strings.Contains(path, "tests/") && !strings.HasSuffix(path, "_test.go") {
 			continue
@@ -68,7 +69,8 @@ func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	require.NoError(t, err)
 	index, err := os.ReadFile(filepath.Join(root, "tests/INDEX.md"))
 	require.NoError(t, err)
-	promises, tests := string(page), string(index)
+	promises := string(page)
+	tests := string(index)
 	numbers := func(text, pattern string) (all []string) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 			all = append(all, m[1])
@@ -109,7 +111,8 @@ func TestREADMEShowsTheQuickstart(t *testing.T) {
 
 // Every relative link points to an existing file and heading.
 func TestLinksLeadSomewhere(t *testing.T) {
-	documents, headings := tree(t, ".md"), map[string][]string{}
+	documents := tree(t, ".md")
+	headings := map[string][]string{}
 	for path, text := range documents {
 		headings[path] = anchors(text)
 	}

@@ -41,7 +41,8 @@ func productFiles(t *testing.T) map[string]*ast.File {
 
 func declaredLogLines(t *testing.T) (lines []logLine) {
 	files := productFiles(t)
-	values, docs := map[string]ast.Expr{}, map[ast.Expr]string{}
+	values := map[string]ast.Expr{}
+	docs := map[ast.Expr]string{}
 	for _, file := range files {
 		for spec, doc := range reference.Specs[*ast.ValueSpec](file) {
 			for i, value := range spec.Values {
@@ -64,7 +65,7 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 			if !ok {
 				level, ok = strings.CutPrefix(level, "modapi.Log") // the separate modules use these types
 			}
-			if !ok && (file.Name.Name != "logline" || level != "Risk") || level == "Policy" {
+			if (!ok && (file.Name.Name != "logline" || level != "Risk")) || level == "Policy" {
 				continue
 			}
 			fields := map[string]string{}

@@ -99,7 +99,8 @@ func TestReferenceSettings(t *testing.T) {
 // settingStructs returns the exported structs that configure something, by qualified name. Such a struct
 // has a typical name, documents a default for most fields, or is part of another such struct.
 func settingStructs(files []*ast.File) map[string]reference.Struct {
-	all, found := map[string]reference.Struct{}, map[string]reference.Struct{}
+	all := map[string]reference.Struct{}
+	found := map[string]reference.Struct{}
 	for _, s := range reference.Structs(files...) {
 		s.Fields = slices.DeleteFunc(slices.Clone(s.Fields), func(f *ast.Field) bool { return len(exportedNames(f)) == 0 })
 		if ast.IsExported(s.Name) && len(s.Fields) > 0 {
@@ -115,7 +116,8 @@ func settingStructs(files []*ast.File) map[string]reference.Struct {
 			}
 		}
 	}
-	typical, defaults := regexp.MustCompile(`(Config|Options|Policy|Retention|Marshaler|Envelope)$`), regexp.MustCompile(`(?i)defaults?\sto`)
+	typical := regexp.MustCompile(`(Config|Options|Policy|Retention|Marshaler|Envelope)$`)
+	defaults := regexp.MustCompile(`(?i)defaults?\sto`)
 	for name, s := range all {
 		documented := 0
 		for _, field := range s.Fields {

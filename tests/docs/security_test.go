@@ -20,7 +20,8 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 		text, _, _ = strings.Cut(text, "\n## ")
 		return regexp.MustCompile(`\w+`).FindAllString(text, -1)
 	}
-	described, granted := words("Tables"), words("Privileges")
+	described := words("Tables")
+	granted := words("Privileges")
 
 	creation := regexp.MustCompile(`(?im)^CREATE TABLE (?:IF NOT EXISTS )?(\w+)`)
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.MySQL, dialect.SQLite} {

@@ -54,7 +54,8 @@ func TestSnippetsCompile(t *testing.T) {
 // compiled returns an importer of the given packages and their dependencies, as the go command has built them.
 func compiled(t *testing.T, patterns ...string) types.Importer {
 	list := exec.Command("go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}}={{.Export}}"}, patterns...)...)
-	list.Dir, list.Stderr = root, os.Stderr
+	list.Dir = root
+	list.Stderr = os.Stderr
 	list.Env = append(os.Environ(), "GOWORK=") // the programs are in separate modules of the workspace
 	out, err := list.Output()
 	require.NoError(t, err)

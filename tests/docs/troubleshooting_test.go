@@ -32,17 +32,22 @@ func TestTroubleshootingQuotesWhatIsWritten(t *testing.T) {
 		for _, attempts := range []int{0, 3} {
 			f := inbox.Finding{State: state, Consumer: "billing", Seq: 17, Attempts: attempts}
 			written.WriteString(f.String() + "\n")
-			blocked, paused := f, f
-			blocked.Blocked, paused.Paused = true, true
+			blocked := f
+			paused := f
+			blocked.Blocked = true
+			paused.Paused = true
 			written.WriteString(blocked.String() + "\n" + paused.String() + "\n")
 			scheduled := f
 			scheduled.At = f.Now.Add(time.Hour)
 			written.WriteString(scheduled.String() + "\n")
-			scheduled.Consumer, scheduled.Topic = "", "orders"
+			scheduled.Consumer = ""
+			scheduled.Topic = "orders"
 			written.WriteString(scheduled.String() + "\n")
 			f.Now = f.Until.Add(time.Hour) // the lease has expired
 			written.WriteString(f.String() + "\n")
-			f.Consumer, f.Topic, f.Now = "", "orders", f.Until
+			f.Consumer = ""
+			f.Topic = "orders"
+			f.Now = f.Until
 			written.WriteString(f.String() + "\n")
 		}
 	}

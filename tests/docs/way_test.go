@@ -72,7 +72,8 @@ type place struct {
 // places returns the places in the text of a page in dir. A link's text is its path from the root.
 func places(dir, text string) (found []place) {
 	for _, m := range regexp.MustCompile("\\[([\\w/]+\\.go)\\]\\(([\\w/.]+\\.go)\\) (`\\w+`(?:, `\\w+`)*)").FindAllStringSubmatch(text, -1) {
-		if m[2] = path.Join(dir, m[2]); m[1] != m[2] {
+		m[2] = path.Join(dir, m[2])
+		if m[1] != m[2] {
 			m[2] = m[1] + " or " + m[2] // an invalid path, so that the mismatch fails the test
 		}
 		found = append(found, place{m[2], strings.Split(strings.ReplaceAll(m[3], "`", ""), ", ")})

@@ -24,7 +24,7 @@ func FuzzD6_Envelope(f *testing.F) {
 	f.Add("\U0010ffff", "\ufffe", "\ufeff", "e\u0301", "\u00e9", "", "", []byte("\\x00"), int64(1<<62))
 	var stores []*outboxstore.Store
 	for _, d := range databases {
-		if d.name == "sqlite" || d.name == "pgx native" && os.Getenv(services.PostgresVariable) != "" {
+		if d.name == "sqlite" || (d.name == "pgx native" && os.Getenv(services.PostgresVariable) != "") {
 			stores = append(stores, outboxstore.New(d.prepare(f)(f)))
 		}
 	}

@@ -164,7 +164,8 @@ func (b *bench) requireEffects(t *testing.T, names ...string) {
 		want[name] = 1
 	}
 	got := b.effects(t)
-	double, lost := 0, 0
+	double := 0
+	lost := 0
 	for name, n := range got {
 		double += n - want[name]
 	}

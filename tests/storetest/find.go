@@ -322,7 +322,8 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 	stage := func(id string, due time.Time) {
 		t.Helper()
 		e := envelope(id)
-		e.DueAt, e.IdempotencyKey = due, "key of "+id
+		e.DueAt = due
+		e.IdempotencyKey = "key of " + id
 		_, err := store.AppendOwn(t.Context(), e)
 		require.NoError(t, err)
 	}

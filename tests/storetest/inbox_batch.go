@@ -51,7 +51,8 @@ func (b *inboxBench) requireBatch(t *testing.T, keys []inbox.Key, want ...inbox.
 
 func business(name, tenant, key string) inbox.Key {
 	k := id(name)
-	k.Tenant, k.IdempotencyKey = tenant, key
+	k.Tenant = tenant
+	k.IdempotencyKey = key
 	return k
 }
 

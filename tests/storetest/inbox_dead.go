@@ -52,7 +52,8 @@ func (b *inboxBench) listDead(t *testing.T, filter inboxstore.DeadFilter) (ids [
 	ids = []string{}
 	for _, row := range rows {
 		require.Empty(t, row.Envelope.Message.Payload, "a list has no payloads")
-		ids, seqs = append(ids, row.Envelope.Message.UUID), append(seqs, row.Seq)
+		ids = append(ids, row.Envelope.Message.UUID)
+		seqs = append(seqs, row.Seq)
 	}
 	return ids, seqs
 }

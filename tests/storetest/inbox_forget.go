@@ -17,7 +17,8 @@ type forgetter interface {
 
 func forgotten(t *testing.T, b *inboxBench) {
 	keyed := id("keyed")
-	keyed.Tenant, keyed.IdempotencyKey = "acme", "order-1"
+	keyed.Tenant = "acme"
+	keyed.IdempotencyKey = "order-1"
 	own := []inbox.Key{keyed, id("plain"), id(`"quoted" \ é`), id("revived")}
 	others := []inbox.Key{{Consumer: "Consumer", MessageID: "plain"}, {Consumer: "consumer2", MessageID: "plain"}}
 	b.bury(t, id("dead"))

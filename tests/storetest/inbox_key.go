@@ -20,7 +20,8 @@ func decode(name string) inbox.Key {
 }
 
 func oncePerConsumer(t *testing.T, b *inboxBench) {
-	one, other := inbox.Key{Consumer: "one", MessageID: "m"}, inbox.Key{Consumer: "other", MessageID: "m"}
+	one := inbox.Key{Consumer: "one", MessageID: "m"}
+	other := inbox.Key{Consumer: "other", MessageID: "m"}
 	b.requireOutcome(t, inbox.Fresh, one)
 	b.requireOutcome(t, inbox.Fresh, other)
 	b.requireOutcome(t, inbox.Duplicate, one)
@@ -67,10 +68,13 @@ func longestIds(t *testing.T, b *inboxBench) {
 	// The IDs are 255 bytes long, the maximum, and consist mostly of multibyte characters. They
 	// differ only in the last byte, so any truncation makes them collide.
 	long := strings.Repeat("\u20ac", 84) + "ab"
-	one, other := id(long+"1"), id(long+"2")
+	one := id(long + "1")
+	other := id(long + "2")
 	require.Len(t, one.MessageID, inbox.MaxID)
 	for _, key := range []*inbox.Key{&one, &other} {
-		key.Consumer, key.Tenant, key.IdempotencyKey = long+"c", long+"t", key.MessageID
+		key.Consumer = long + "c"
+		key.Tenant = long + "t"
+		key.IdempotencyKey = key.MessageID
 	}
 	b.requireOutcome(t, inbox.Fresh, one)
 	b.requireOutcome(t, inbox.Fresh, other)
@@ -99,8 +103,10 @@ func businessKey(t *testing.T, b *inboxBench) {
 // Two messages share an idempotency key, and the first fails. The failure must leave no inbox row.
 // Otherwise the second message would be skipped as a duplicate and the work would never be done.
 func businessKeyIsFree(t *testing.T, b *inboxBench) {
-	first, second := id("1"), id("2")
-	first.IdempotencyKey, second.IdempotencyKey = "k", "k"
+	first := id("1")
+	second := id("2")
+	first.IdempotencyKey = "k"
+	second.IdempotencyKey = "k"
 	_, err := b.deliver(t.Context(), first, func(context.Context) error { return errPlanned })
 	require.ErrorIs(t, err, errPlanned)
 	b.requireOutcome(t, inbox.Fresh, second)
@@ -122,7 +128,10 @@ func refusedIds(t *testing.T, b *inboxBench) {
 			with(func(k *inbox.Key) { k.Consumer = "" }),
 			with(func(k *inbox.Key) { k.Consumer = tooLong }),
 			with(func(k *inbox.Key) { k.Consumer = "a\x00" }),
-			with(func(k *inbox.Key) { k.Tenant, k.IdempotencyKey = "\xff", "k" }),
+			with(func(k *inbox.Key) {
+				k.Tenant = "\xff"
+				k.IdempotencyKey = "k"
+			}),
 			with(func(k *inbox.Key) { k.IdempotencyKey = "\x00" }),
 		},
 	}

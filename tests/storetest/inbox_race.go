@@ -32,7 +32,8 @@ func (b *inboxBench) start(t *testing.T, key inbox.Key) <-chan answer {
 // blocks until an error or nil is sent on release, and then returns that value.
 func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, release chan<- error) {
 	t.Helper()
-	working, result := make(chan struct{}), make(chan error, 1)
+	working := make(chan struct{})
+	result := make(chan error, 1)
 	t.Cleanup(func() {
 		select {
 		case result <- errPlanned: // unblock the goroutine if the test failed before releasing it
@@ -74,7 +75,8 @@ func secondRuns(t *testing.T, b *inboxBench) {
 // skipped, and neither returns a deadlock error.
 func twoWait(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
-	second, third := b.start(t, id("m")), b.start(t, id("m"))
+	second := b.start(t, id("m"))
+	third := b.start(t, id("m"))
 	requireBlocked(t, b.bench, 2, second, third)
 	release <- errPlanned
 	require.ErrorIs(t, receive(t, first).err, errPlanned)
@@ -83,8 +85,10 @@ func twoWait(t *testing.T, b *inboxBench) {
 
 // Two messages with the same idempotency key block each other, like two deliveries of one message.
 func businessKeyRaces(t *testing.T, b *inboxBench) {
-	one, other := id("1"), id("2")
-	one.IdempotencyKey, other.IdempotencyKey = "k", "k"
+	one := id("1")
+	other := id("2")
+	one.IdempotencyKey = "k"
+	other.IdempotencyKey = "k"
 	first, release := b.hold(t, one)
 	second := b.start(t, other)
 	requireBlocked(t, b.bench, 1, second)

@@ -27,8 +27,12 @@ func (b *inboxBench) requireSeenIn(t *testing.T, ctx context.Context, want bool,
 }
 
 func seen(t *testing.T, b *inboxBench) {
-	paid, again, other := id("paid"), id("paid again"), id("paid")
-	paid.IdempotencyKey, again.IdempotencyKey, other.Consumer = "order 1", "order 1", "another"
+	paid := id("paid")
+	again := id("paid again")
+	other := id("paid")
+	paid.IdempotencyKey = "order 1"
+	again.IdempotencyKey = "order 1"
+	other.Consumer = "another"
 	for range 2 {
 		b.requireSeen(t, false, paid)
 	}

@@ -218,7 +218,8 @@ func (s *inboxStatements) stored(t *testing.T) {
 				continue
 			}
 		}
-		if handled++; handled == 4 {
+		handled++
+		if handled == 4 {
 			require.NoError(t, s.Bury(msg.Context(), inbox.Dead{Consumer: consumer, MessageID: msg.UUID, Error: hostile, Attempts: 1}))
 		} else {
 			s.do(t, func(ctx context.Context) error {

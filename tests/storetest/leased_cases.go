@@ -94,7 +94,8 @@ func releasedMessageRunsAtOnce(t *testing.T, b *leasedBench) {
 // A renewed lease cannot be taken over after its original duration. A lease that was not renewed
 // can.
 func renewedLeaseHolds(t *testing.T, b *leasedBench) {
-	renewed, control := plainKey("renewed"), plainKey("control")
+	renewed := plainKey("renewed")
+	control := plainKey("control")
 	lease := b.took(t, renewed, shortLease)
 	b.took(t, control, shortLease)
 	require.NoError(t, b.renew(renewed, lease, minute))
@@ -148,9 +149,12 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 // A second message with the same idempotency key can take over an expired lease. Otherwise it would
 // be blocked until the first message is redelivered.
 func leasedBusinessKey(t *testing.T, b *leasedBench) {
-	first, second := plainKey("a"), plainKey("b")
-	first.Tenant, first.IdempotencyKey = "t", "k"
-	second.Tenant, second.IdempotencyKey = "t", "k"
+	first := plainKey("a")
+	second := plainKey("b")
+	first.Tenant = "t"
+	first.IdempotencyKey = "k"
+	second.Tenant = "t"
+	second.IdempotencyKey = "k"
 	unrelated := map[inbox.Key]inbox.Lease{}
 	for _, key := range []inbox.Key{
 		{Consumer: "another", MessageID: "a", Tenant: "t", IdempotencyKey: "k"},

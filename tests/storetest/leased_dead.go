@@ -15,7 +15,8 @@ import (
 // A message that crashes its process leaves a lease behind. The message can be made dead after the
 // lease expires, but not earlier, because the holder may still succeed.
 func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
-	key, store := plainKey("a"), b.LeasedStore.(DeadLetters)
+	key := plainKey("a")
+	store := b.LeasedStore.(DeadLetters)
 	dead := inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Payload: []byte("payload"), Error: "error"}
 	lease := b.took(t, key, minute)
 	require.ErrorIs(t, store.Bury(t.Context(), dead), inbox.ErrInFlight)
@@ -60,15 +61,18 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	accept := func(key string) {
 		t.Helper()
 		e := parcel("held")
-		e.Consumer, e.IdempotencyKey = plainKey("held").Consumer, key
+		e.Consumer = plainKey("held").Consumer
+		e.IdempotencyKey = key
 		results, err := store.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.AlreadyAccepted, results[0].Outcome)
 		require.Equal(t, "held", results[0].Envelope.Message.UUID)
 	}
 	b.took(t, plainKey("held"), minute)
-	handled, open := plainKey("handled"), plainKey("open")
-	handled.IdempotencyKey, open.IdempotencyKey = "k1", "k2"
+	handled := plainKey("handled")
+	open := plainKey("open")
+	handled.IdempotencyKey = "k1"
+	open.IdempotencyKey = "k2"
 	require.NoError(t, b.complete(handled, b.took(t, handled, minute)))
 	accept("k1")
 	if b.SingleWriter || b.SingleConnection {

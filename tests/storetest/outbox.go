@@ -221,7 +221,8 @@ func (b *outboxBench) kill(t testing.TB, ids ...string) {
 			killed := false
 			for i, id := range ids {
 				if id == c.Envelope.Message.UUID {
-					ids, killed = append(ids[:i:i], ids[i+1:]...), true
+					ids = append(ids[:i:i], ids[i+1:]...)
+					killed = true
 					rejections = append(rejections, outboxstore.Rejection{Lease: c.Lease, Error: "no to " + id, Allowed: 1})
 					break
 				}

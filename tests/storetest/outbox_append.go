@@ -56,11 +56,13 @@ func savepointTakesItsRowsBack(t *testing.T, b *outboxBench) {
 
 func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
 	first := envelope("stored")
-	first.IdempotencyKey, first.Tenant = "k1", "t"
+	first.IdempotencyKey = "k1"
+	first.Tenant = "t"
 	seq := b.add(t, first)[0].Seq
 
 	sameKey := envelope("other id")
-	sameKey.IdempotencyKey, sameKey.Tenant = "k1", "t"
+	sameKey.IdempotencyKey = "k1"
+	sameKey.Tenant = "t"
 	otherTenant := envelope("other tenant")
 	otherTenant.IdempotencyKey = "k1"
 	otherTopic := envelope("stored")
@@ -73,7 +75,8 @@ func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
 		outcomes = append(outcomes, r.Outcome)
 		stored = append(stored, r.Envelope.Message.UUID)
 	}
-	yes, no := outboxstore.Enqueued, outboxstore.AlreadyEnqueued
+	yes := outboxstore.Enqueued
+	no := outboxstore.AlreadyEnqueued
 	assert.Equal(t, []outboxstore.Outcome{yes, no, no, yes, yes, yes, no, no}, outcomes)
 	assert.Equal(t, []string{"z", "stored", "stored", "a", "other tenant", "stored", "z", "stored"}, stored)
 	assert.Equal(t, seq, results[1].Seq)
@@ -87,7 +90,11 @@ func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
 
 func storedEnvelopeIsReturned(t *testing.T, b *outboxBench) {
 	e := envelope("a")
-	e.Tenant, e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = "t", "ik", "ok", "application/json", "billing"
+	e.Tenant = "t"
+	e.IdempotencyKey = "ik"
+	e.OrderingKey = "ok"
+	e.ContentType = "application/json"
+	e.Source = "billing"
 	e.OccurredAt = time.Date(2020, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.DueAt = time.Date(2021, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.Message.Metadata = message.Metadata{"html": "<a href=\"x\">&\u2028</a>", "empty": "", "k\"ey": "\\ \n ü"}
@@ -106,7 +113,8 @@ func everyFaultIsNamedAndTheTransactionStaysUsable(t *testing.T, b *outboxBench)
 	long := strings.Repeat("x", 256)
 	require.NoError(t, b.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		bad := envelope(long)
-		bad.Topic, bad.Source = "", "a\x00b"
+		bad.Topic = ""
+		bad.Source = "a\x00b"
 		big := envelope("big")
 		big.Message.Payload = make([]byte, outboxstore.DefaultMaxPayload+1)
 		big.Message.Metadata = message.Metadata{"k": strings.Repeat("v", outboxstore.MaxMetadata), "bad": "\xff"}
@@ -178,9 +186,11 @@ func anyNumberInOneCall(t *testing.T, b *outboxBench) {
 // Two transactions repeatedly append the same messages in opposite order. They must not deadlock,
 // and each message must be stored exactly once.
 func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
-	rounds, n := 10, 200
+	rounds := 10
+	n := 200
 	if b.SingleWriter {
-		rounds, n = 3, 50
+		rounds = 3
+		n = 50
 	}
 	for round := range rounds {
 		var wg sync.WaitGroup
@@ -224,7 +234,8 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 		want outboxstore.Outcome
 	}{{nil, outboxstore.AlreadyEnqueued}, {errUndo, outboxstore.Enqueued}} {
 		id := fmt.Sprint("m", outcome.want)
-		staged, finish := make(chan struct{}), make(chan struct{})
+		staged := make(chan struct{})
+		finish := make(chan struct{})
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_ = b.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {

@@ -15,8 +15,12 @@ import (
 
 func claimTakesTheOldestDueFirst(t *testing.T, b *outboxBench) {
 	hourAgo := time.Now().Add(-time.Hour).Truncate(time.Microsecond)
-	old, older, later := envelope("old"), envelope("older"), envelope("later")
-	old.OccurredAt, older.OccurredAt, later.DueAt = hourAgo, hourAgo.Add(-time.Hour), time.Now().Add(time.Hour)
+	old := envelope("old")
+	older := envelope("older")
+	later := envelope("later")
+	old.OccurredAt = hourAgo
+	older.OccurredAt = hourAgo.Add(-time.Hour)
+	later.DueAt = time.Now().Add(time.Hour)
 	future := envelope("from a clock ahead")
 	future.OccurredAt = time.Now().Add(time.Hour)
 	b.add(t, envelope("new"), later, old, older, future)
@@ -30,7 +34,8 @@ func claimTakesTheOldestDueFirst(t *testing.T, b *outboxBench) {
 }
 
 func delayedRowComesWhenItIsDue(t *testing.T, b *outboxBench) {
-	e, k := envelope("delayed"), keyed("delayed with key", "k")
+	e := envelope("delayed")
+	k := keyed("delayed with key", "k")
 	e.DueAt = time.Now().Add(200 * time.Millisecond)
 	k.DueAt = e.DueAt
 	b.add(t, e, k, keyed("behind", "k"))
@@ -68,9 +73,12 @@ func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 }
 
 func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
-	n, claimers := 600, 6
+	n := 600
+	claimers := 6
 	if b.SingleWriter {
-		n, claimers = 150, 2 // use less load: only one writer runs at a time, and the lock is not fair
+		// use less load: only one writer runs at a time, and the lock is not fair
+		n = 150
+		claimers = 2
 	}
 	var batch []outboxstore.Envelope
 	for i := range n {

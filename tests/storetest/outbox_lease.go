@@ -159,7 +159,8 @@ func claimRequestIsChecked(t *testing.T, b *outboxBench) {
 
 func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 	for _, keep := range []bool{true, false} {
-		a, z := fmt.Sprint("a", keep), fmt.Sprint("b", keep)
+		a := fmt.Sprint("a", keep)
+		z := fmt.Sprint("b", keep)
 		b.add(t, envelope(a), envelope(z))
 		claimed := b.claim(t, 10)
 		forged := claimed[1].Lease
@@ -187,7 +188,9 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 		// All rows of one claim share a lease token. A stale token must be rejected even if the
 		// same call passes the row's current token for another row.
 		b.claim(t, 10)
-		c, d, e := fmt.Sprint("c", keep), fmt.Sprint("d", keep), fmt.Sprint("e", keep)
+		c := fmt.Sprint("c", keep)
+		d := fmt.Sprint("d", keep)
+		e := fmt.Sprint("e", keep)
 		b.add(t, envelope(c), envelope(d))
 		before := b.claim(t, 10)
 		_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: before[0].Lease}})

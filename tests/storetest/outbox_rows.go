@@ -28,7 +28,9 @@ func (b *outboxBench) list(t testing.TB, filter outboxstore.Filter) []outboxstor
 
 func listByEveryField(t *testing.T, b *outboxBench) {
 	other := keyed("other", "k")
-	other.Topic, other.Tenant, other.IdempotencyKey = "audit", "acme", "ik"
+	other.Topic = "audit"
+	other.Tenant = "acme"
+	other.IdempotencyKey = "ik"
 	b.add(t, envelope("published"), keyed("published in order", "k"))
 	_, err := b.Complete(t.Context(), leases(b.claim(t, 2)), true)
 	require.NoError(t, err)

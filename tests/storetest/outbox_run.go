@@ -77,12 +77,17 @@ func otherProcessesPoll(t *testing.T, b *outboxBench) {
 // With several forwarders, a slow broker and random failures, the messages of each ordering key
 // must be published one at a time and in order.
 func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
-	keys, perKey := 15, 30
+	keys := 15
+	perKey := 30
 	if b.SingleWriter {
-		keys, perKey = 6, 12 // use less load: each poll takes the database's only write lock
+		// use less load: each poll takes the database's only write lock
+		keys = 6
+		perKey = 12
 	}
 	var mu sync.Mutex
-	busy, next, fault := map[string]bool{}, map[string]int{}, ""
+	busy := map[string]bool{}
+	next := map[string]int{}
+	fault := ""
 	fail := func(_ string, msg *message.Message) error {
 		var key string
 		var n int
@@ -141,7 +146,8 @@ func stopDrainsAndGivesBack(t *testing.T, b *outboxBench) {
 		batch = append(batch, envelope(fmt.Sprint(i)))
 	}
 	b.add(t, batch...)
-	begun, release := make(chan struct{}, 100), make(chan struct{})
+	begun := make(chan struct{}, 100)
+	release := make(chan struct{})
 	p := &broker{fail: func(string, *message.Message) error { begun <- struct{}{}; <-release; return nil }}
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 3, DrainTimeout: patience}))
 	for range 3 {
@@ -330,7 +336,8 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 			pauses := 0
 			source := &claiming{Source: b, before: func() {
 				before := pauses
-				if pauses = log.Count("error", "event=outbox_broker_unavailable"); pauses > before && ends.Load() {
+				pauses = log.Count("error", "event=outbox_broker_unavailable")
+				if pauses > before && ends.Load() {
 					up.Store(true)
 				}
 			}}

@@ -19,7 +19,8 @@ var errBroker = errors.New("broker says no")
 func forwarder(t testing.TB, source outboxstore.Source, publisher message.Publisher, cfg outboxstore.ForwarderConfig) *outboxstore.Forwarder {
 	t.Helper()
 	if cfg.MinRetry == 0 {
-		cfg.MinRetry, cfg.MaxRetry = time.Millisecond, time.Millisecond
+		cfg.MinRetry = time.Millisecond
+		cfg.MaxRetry = time.Millisecond
 	}
 	f, err := outboxstore.NewForwarder(source, publisher, cfg)
 	require.NoError(t, err)
@@ -67,7 +68,9 @@ func messageArrivesAsItWasSent(t *testing.T, b *outboxBench) {
 	plain := envelope("plain")
 	plain.Message.Metadata = message.Metadata{"traceparent": "00-x", "empty": ""}
 	rich := envelope("rich")
-	rich.ContentType, rich.Source, rich.OccurredAt = "text/html", "billing", time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
+	rich.ContentType = "text/html"
+	rich.Source = "billing"
+	rich.OccurredAt = time.Date(2020, 1, 2, 3, 4, 5, 0, time.UTC)
 	rich.Message.Metadata = message.Metadata{outboxstore.MetadataSource: "the user's own"}
 	b.add(t, plain)
 	rich.DueAt = time.Now()
@@ -205,7 +208,8 @@ func runOnceRenewsBetweenMessages(t *testing.T, b *outboxBench) {
 func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 	for lease := time.Second; ; lease *= 4 { // on a slow machine, the lease may expire before the first publish
 		require.Less(t, lease, patience, "the first row is not published")
-		slow, late := fmt.Sprint("slow ", lease), fmt.Sprint("late ", lease)
+		slow := fmt.Sprint("slow ", lease)
+		late := fmt.Sprint("late ", lease)
 		b.add(t, envelope(slow), envelope(late))
 		stood := false
 		p := &broker{fail: func(_ string, msg *message.Message) error {

@@ -69,7 +69,8 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 		var got []string
 		var releases []outboxstore.Release
 		for _, row := range b.claimOnly(t, c.filter, 100) {
-			got, releases = append(got, row.Envelope.Topic), append(releases, outboxstore.Release{Lease: row.Lease})
+			got = append(got, row.Envelope.Topic)
+			releases = append(releases, outboxstore.Release{Lease: row.Lease})
 		}
 		assert.ElementsMatch(t, slices.Concat(c.want, c.want), got)
 		_, err := b.Release(t.Context(), releases)
@@ -88,7 +89,8 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 
 func excludedRowBlocksItsKey(t *testing.T, b *outboxBench) {
 	b.needsFilter(t)
-	onlyA, onlyB := storage.OnlyTopics("a"), storage.OnlyTopics("b")
+	onlyA := storage.OnlyTopics("a")
+	onlyB := storage.OnlyTopics("b")
 	b.add(t, onTopic("a", "1", "k"), onTopic("b", "2", "k"), onTopic("a", "3", "k"), onTopic("a", "free", ""))
 	assert.Empty(t, b.claimOnly(t, onlyB, 10))
 
@@ -133,7 +135,8 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	all, topics := &broker{}, []string{"a", "b", "c"}
+	all := &broker{}
+	topics := []string{"a", "b", "c"}
 	for _, own := range topics {
 		f, err := outboxstore.NewForwarder(b.OutboxStore, &broker{fail: func(topic string, msg *message.Message) error {
 			assert.Equal(t, own, topic)

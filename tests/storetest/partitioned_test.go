@@ -61,7 +61,8 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 	_, err = db.Exec(tables + partitioning)
 	require.NoError(t, err)
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	keep := inboxstore.Retention{Processed: day, Stored: day, Dead: day}
 	purge := func(ctx context.Context) (int64, error) { return in.Purge(ctx, keep, rows) }
 	changed := func(n outboxstore.Changed, err error) (int64, error) { return int64(n.Changed), err }

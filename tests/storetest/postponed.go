@@ -44,13 +44,17 @@ func redelivered(t *testing.T, msg *message.Message) inbox.Postponed {
 // once.
 func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	p := failed("order 7")
-	p.UUID, p.Payload = "\xff", []byte{0, 0xff}
-	p.Key.Tenant, p.Key.IdempotencyKey = "t", "k"
+	p.UUID = "\xff"
+	p.Payload = []byte{0, 0xff}
+	p.Key.Tenant = "t"
+	p.Key.IdempotencyKey = "k"
 	p.Metadata = map[string]string{"k": "v", "\xfe": "key", "binary": "\x00\xff", "": "empty"}
 	tombstone := failed("tombstone")
-	tombstone.Payload, tombstone.Metadata = nil, map[string]string{"Gr\xf6\xdfe": "cp1252", "Gr?e": "clean", "Gr??e": "clean as well"}
+	tombstone.Payload = nil
+	tombstone.Metadata = map[string]string{"Gr\xf6\xdfe": "cp1252", "Gr?e": "clean", "Gr??e": "clean as well"}
 	twin := failed("order 7 anew") // a different message with the same idempotency key
-	twin.Key.Tenant, twin.Key.IdempotencyKey = "t", "k"
+	twin.Key.Tenant = "t"
+	twin.Key.IdempotencyKey = "k"
 	assert.Equal(t, 1, b.postpone(t, t.Context(), p, never))
 	assert.Equal(t, 2, b.postpone(t, t.Context(), p, moment), "the last word counts")
 	b.postpone(t, t.Context(), twin, 2*moment)
@@ -131,11 +135,12 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	var order []string
-	failures, deadline := 0, time.Now().Add(patience)
+	failures := 0
+	deadline := time.Now().Add(patience)
 	for len(order) < len(all) {
 		msg := receive(t, messages)
 		// x0 keeps failing until y0 has run, because y0 can start later than two backoffs.
-		if msg.UUID == "x0" && (failures < 2 || len(order) == 0 && time.Now().Before(deadline)) {
+		if msg.UUID == "x0" && (failures < 2 || (len(order) == 0 && time.Now().Before(deadline))) {
 			failures++
 			require.Equal(t, failures, b.postpone(t, msg.Context(), redelivered(t, msg), 2*moment))
 			msg.Ack()

@@ -113,7 +113,10 @@ func messageWhoseKeyIsBeingHandledIsNotGivenUp(t *testing.T, b *storedBench) {
 // becomes dead.
 func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	e := parcel("a")
-	e.Topic, e.ContentType, e.Source, e.OccurredAt = "orders.created", "text/plain", "shop", time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
+	e.Topic = "orders.created"
+	e.ContentType = "text/plain"
+	e.Source = "shop"
+	e.OccurredAt = time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for range 2 {
@@ -176,7 +179,8 @@ type purger interface {
 func messagesBehindAFailedOneAreGivenUp(t *testing.T, b *storedBench) {
 	for _, id := range []string{"x0", "x1", "x2"} {
 		p := failed(id)
-		if p.OrderingKey = "x"; id == "x0" {
+		p.OrderingKey = "x"
+		if id == "x0" {
 			b.postpone(t, t.Context(), p, never)
 			continue
 		}

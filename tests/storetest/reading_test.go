@@ -22,7 +22,8 @@ func TestA14_ReadingWaitsForNoWriter(t *testing.T) {
 	defer func() { require.NoError(t, db.Close()) }()
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	work := uow.New(uow.SQL(db), dialect.SQLite)
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 
 	writer, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)

@@ -192,7 +192,8 @@ func receiveExpiring(t *testing.T, store StoredStore, lease time.Duration) (msg 
 	for ; ; lease *= 2 {
 		require.Less(t, lease, patience, "the message is not delivered")
 		cfg := quick()
-		cfg.Lease, cfg.HandleTimeout = lease, lease
+		cfg.Lease = lease
+		cfg.HandleTimeout = lease
 		messages, closeIt := subscribe(t, store, cfg)
 		select {
 		case msg := <-messages:
@@ -252,7 +253,8 @@ func parcels(n int) []inboxstore.Envelope {
 
 func acceptedIDs(results []inboxstore.Result) (ids []string, outcomes []inboxstore.Outcome) {
 	for _, r := range results {
-		ids, outcomes = append(ids, r.Envelope.Message.UUID), append(outcomes, r.Outcome)
+		ids = append(ids, r.Envelope.Message.UUID)
+		outcomes = append(outcomes, r.Outcome)
 	}
 	return ids, outcomes
 }

@@ -33,11 +33,13 @@ func acceptNeedsAUnitOfWork(t *testing.T, b *storedBench) {
 // the topic. Results are returned in the order of the arguments.
 func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 	first := parcel("stored")
-	first.IdempotencyKey, first.Tenant = "k1", "t"
+	first.IdempotencyKey = "k1"
+	first.Tenant = "t"
 	seq := b.take(t, first)[0].Seq
 
 	sameKey := parcel("other id")
-	sameKey.IdempotencyKey, sameKey.Tenant = "k1", "t"
+	sameKey.IdempotencyKey = "k1"
+	sameKey.Tenant = "t"
 	otherTenant := parcel("other tenant")
 	otherTenant.IdempotencyKey = "k1"
 	otherTopic := parcel("stored")
@@ -62,7 +64,11 @@ func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 
 func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 	e := parcel("a")
-	e.Tenant, e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = "t", "ik", "ok", "application/json", "billing"
+	e.Tenant = "t"
+	e.IdempotencyKey = "ik"
+	e.OrderingKey = "ok"
+	e.ContentType = "application/json"
+	e.Source = "billing"
 	e.OccurredAt = time.Date(2020, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.DueAt = time.Date(2021, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.Message.Metadata = message.Metadata{"html": "<a href=\"x\">&\u2028</a>", "empty": "", "k\"ey": "\\ \n ü"}
@@ -84,12 +90,14 @@ func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 // idempotency key. The result has no payload, because none was stored.
 func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 	key := plainKey("by broker")
-	key.Tenant, key.IdempotencyKey = "t", "k"
+	key.Tenant = "t"
+	key.IdempotencyKey = "k"
 	outcome, err := b.handle(b.StoredStore, key, nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
 	other := parcel("other id")
-	other.Tenant, other.IdempotencyKey = "t", "k"
+	other.Tenant = "t"
+	other.IdempotencyKey = "k"
 	for _, r := range b.take(t, parcel("by broker"), other) {
 		assert.Equal(t, no, r.Outcome)
 		assert.Zero(t, r.Seq)
@@ -110,7 +118,8 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 		want inboxstore.Outcome
 	}{{nil, no}, {errUndo, yes}} {
 		id := fmt.Sprint("m", int(outcome.want))
-		staged, finish := make(chan struct{}), make(chan struct{})
+		staged := make(chan struct{})
+		finish := make(chan struct{})
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_ = b.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
@@ -223,9 +232,11 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 // Two transactions repeatedly accept the same messages in opposite order. They must not deadlock,
 // and each message must be stored exactly once.
 func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
-	rounds, n := 10, 200
+	rounds := 10
+	n := 200
 	if b.SingleWriter {
-		rounds, n = 3, 50
+		rounds = 3
+		n = 50
 	}
 	for round := range rounds {
 		var wg sync.WaitGroup

@@ -75,7 +75,11 @@ func (b *storedBench) bury(t *testing.T, msg *message.Message) {
 // replaces the dead one.
 func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	first := parcel("a")
-	first.Tenant, first.IdempotencyKey, first.OrderingKey, first.ContentType, first.Source = "t", "k", "o", "text/plain", "shop"
+	first.Tenant = "t"
+	first.IdempotencyKey = "k"
+	first.OrderingKey = "o"
+	first.ContentType = "text/plain"
+	first.Source = "shop"
 	first.Topic = "webhook"
 	b.take(t, first)
 	messages, closeIt := subscribe(t, b.StoredStore, quick())
@@ -90,7 +94,8 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 
 	fixed := parcel("a")
 	fixed.Message.Payload = []byte("fixed")
-	fixed.Tenant, fixed.IdempotencyKey = "t", "k"
+	fixed.Tenant = "t"
+	fixed.IdempotencyKey = "k"
 	result := b.take(t, fixed)[0]
 	require.Equal(t, yes, result.Outcome)
 	msg := receive(t, messages)
@@ -126,7 +131,10 @@ func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
 // A replay uses the broker's version, without the envelope fields of the accepted version.
 func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	first := parcel("a")
-	first.ContentType, first.Source, first.OrderingKey, first.OccurredAt = "text/old", "old", "old", time.Now()
+	first.ContentType = "text/old"
+	first.Source = "old"
+	first.OrderingKey = "old"
+	first.OccurredAt = time.Now()
 	b.take(t, first)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	b.bury(t, receive(t, messages))
@@ -265,14 +273,16 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 	cfg := quick()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
-	first, second := receive(t, messages), receive(t, messages)
+	first := receive(t, messages)
+	second := receive(t, messages)
 	keys := []inbox.Key{plainKey("broker"), keyOf(t, first), plainKey(second.UUID), keyOf(t, second)}
 	want := []inbox.Outcome{inbox.Fresh, inbox.Fresh, inbox.Duplicate, inbox.Fresh}
 	if store, ok := b.StoredStore.(LeasedStore); ok {
 		// A duplicate would be acked, although the leased handler can still fail.
 		running := plainKey("running")
 		(&leasedBench{b.bench, store}).took(t, running, time.Hour)
-		keys, want = append(keys, running, running), append(want, inbox.InFlight, inbox.InFlight)
+		keys = append(keys, running, running)
+		want = append(want, inbox.InFlight, inbox.InFlight)
 	}
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		outcomes, err := b.TryBeginBatch(ctx, keys)
@@ -321,7 +331,8 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 	for i := range 4 {
 		store := []StoredStore{b.StoredStore, b.second}[i%2]
 		cfg := quick()
-		cfg.Workers, cfg.Batch = 2, 10
+		cfg.Workers = 2
+		cfg.Batch = 10
 		messages, closeIt := subscribe(t, store, cfg)
 		closers = append(closers, closeIt)
 		for range 2 {

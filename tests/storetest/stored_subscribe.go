@@ -26,7 +26,9 @@ func (b *storedBench) done(t *testing.T, msg *message.Message) {
 
 func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	e := parcel("a")
-	e.Topic, e.Tenant, e.IdempotencyKey = "orders_placed", "t", "k"
+	e.Topic = "orders_placed"
+	e.Tenant = "t"
+	e.IdempotencyKey = "k"
 	e.Message.Metadata = message.Metadata{"k": "v"}
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -111,7 +113,8 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	if held {
 		outcome, err := b.handle(b.StoredStore, keyOf(t, first), nil)
 		require.NoError(t, err)
-		if held = outcome == inbox.Fresh; held {
+		held = outcome == inbox.Fresh
+		if held {
 			first.Ack()
 			left--
 		}
@@ -270,7 +273,9 @@ func claimStopsAtAGapInAKey(t *testing.T, b *storedBench) {
 func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 	for _, key := range []string{"blocked", "free"} {
 		e := parcel(key)
-		e.OrderingKey, e.OccurredAt, e.DueAt = key, time.Now().Add(-time.Hour), time.Now().Add(never)
+		e.OrderingKey = key
+		e.OccurredAt = time.Now().Add(-time.Hour)
+		e.DueAt = time.Now().Add(never)
 		b.take(t, e)
 	}
 	retry := failed("retry")

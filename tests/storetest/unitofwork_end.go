@@ -129,7 +129,8 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 	const runs = 100
 	var all sync.WaitGroup
 	const silence = 4 * time.Second // minimum time before Do may report an unknown outcome
-	committed, unknown := make([]bool, runs), make([]bool, runs)
+	committed := make([]bool, runs)
+	unknown := make([]bool, runs)
 	slots := make(chan struct{}, 4)
 	for i := range runs {
 		slots <- struct{}{}
@@ -150,13 +151,15 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 			if err != nil {
 				assert.ErrorIs(t, err, context.DeadlineExceeded)
 			}
-			if unknown[i] = errors.Is(err, uow.ErrOutcomeUnknown); unknown[i] {
+			unknown[i] = errors.Is(err, uow.ErrOutcomeUnknown)
+			if unknown[i] {
 				assert.Greater(t, time.Since(start), silence, "%v", err)
 			}
 		})
 	}
 	all.Wait()
-	want, effects := map[string]int{}, b.effects(t)
+	want := map[string]int{}
+	effects := b.effects(t)
 	for i := range runs {
 		name := string(rune('0' + i))
 		if unknown[i] {

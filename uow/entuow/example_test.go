@@ -48,7 +48,8 @@ func Example() {
 		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 	}, nil)
 	check(err)
-	runs, charged := 0, make(chan bool, 1)
+	runs := 0
+	charged := make(chan bool, 1)
 	r.AddConsumerHandler("billing", "orders_placed", broker, func(msg *message.Message) error {
 		runs++
 		if err := client.Order.UpdateOneID(string(msg.Payload)).AddCharges(1).Exec(msg.Context()); err != nil {

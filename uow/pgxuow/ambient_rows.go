@@ -37,7 +37,8 @@ func (r *yieldingRows) Yield(context.Context) error {
 	if r.yielded || r.closed {
 		return nil
 	}
-	r.yielded, r.current = true, cloneRow(r.Rows.RawValues())
+	r.current = cloneRow(r.Rows.RawValues())
+	r.yielded = true
 	r.fields = slices.Clone(r.Rows.FieldDescriptions()) // pgx reuses them for the next statement
 	for r.Rows.Next() {
 		r.buffered = append(r.buffered, cloneRow(r.Rows.RawValues()))
@@ -59,7 +60,8 @@ func (r *yieldingRows) Next() bool {
 	defer r.mu.Unlock()
 	switch {
 	case !r.yielded:
-		if r.closed = !r.Rows.Next(); r.closed {
+		r.closed = !r.Rows.Next()
+		if r.closed {
 			r.observe()
 		}
 	case len(r.buffered) == 0:
@@ -73,7 +75,8 @@ func (r *yieldingRows) Next() bool {
 func (r *yieldingRows) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.closed, r.buffered = true, nil
+	r.closed = true
+	r.buffered = nil
 	r.Rows.Close()
 	r.observe()
 }

@@ -147,7 +147,8 @@ type rows struct {
 
 // Scan sets [sqlrows.Text] values directly, because pgx would plan their conversion for every query.
 func (r rows) Scan(dest ...any) error {
-	fields, values := r.FieldDescriptions(), r.RawValues()
+	fields := r.FieldDescriptions()
+	values := r.RawValues()
 	if len(dest) != len(fields) || len(dest) != len(values) {
 		return r.Rows.Scan(dest...)
 	}

@@ -25,7 +25,9 @@ func (b beginner) Overflow() (uow.Beginner, func(), error) {
 	if cfg.ConnConfig.DialFunc == nil { // pgxpool.New2 does not reveal its hooks, which may select the schema
 		return nil, nil, errors.ErrUnsupported
 	}
-	cfg.MaxConns, cfg.MinConns, cfg.MinIdleConns = 1, 0, 0
+	cfg.MaxConns = 1
+	cfg.MinConns = 0
+	cfg.MinIdleConns = 0
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	if err != nil {
 		return nil, nil, err

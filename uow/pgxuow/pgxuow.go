@@ -60,7 +60,8 @@ func (b beginner) Validate() error {
 // reset when only the caller's transaction was read-only. Connections in use are closed when they
 // are released.
 func (b beginner) Renew(ctx context.Context) {
-	ctx, writes := txmark.Separate(ctx), false
+	ctx = txmark.Separate(ctx)
+	writes := false
 	query := `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
 	if err := b.pool.QueryRow(ctx, query, pgx.QueryExecModeSimpleProtocol).Scan(&writes); err != nil || !writes {
 		b.pool.Reset()

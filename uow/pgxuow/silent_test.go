@@ -74,7 +74,8 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 		"native": func(t *testing.T, dsn string, dial pgconn.DialFunc, commit atCommit) uow.Beginner {
 			config, err := pgxpool.ParseConfig(dsn)
 			require.NoError(t, err)
-			config.ConnConfig.DialFunc, config.ConnConfig.Tracer = dial, commit
+			config.ConnConfig.DialFunc = dial
+			config.ConnConfig.Tracer = commit
 			pool, err := pgxpool.NewWithConfig(t.Context(), config)
 			require.NoError(t, err)
 			t.Cleanup(pool.Close)
@@ -83,7 +84,8 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 		"through database/sql": func(t *testing.T, dsn string, dial pgconn.DialFunc, commit atCommit) uow.Beginner {
 			config, err := pgx.ParseConfig(dsn)
 			require.NoError(t, err)
-			config.DialFunc, config.Tracer = dial, commit
+			config.DialFunc = dial
+			config.Tracer = commit
 			db := stdlib.OpenDB(*config)
 			t.Cleanup(func() { require.NoError(t, db.Close()) })
 			return uow.SQL(db)

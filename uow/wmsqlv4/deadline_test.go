@@ -24,7 +24,8 @@ func TestA16_B6_JoinedHandlerThatOutlastsTheDeadlineFails(t *testing.T) {
 	} {
 		running.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				s, w := newSite(t), ways["sql"]
+				s := newSite(t)
+				w := ways["sql"]
 				s.publish(t, standardSchema, "slow", s.id(0))
 				log, _ := s.consume(t, w, standardSchema, deadline, func(msg *message.Message) error {
 					tx, err := w.tx(msg.Context())

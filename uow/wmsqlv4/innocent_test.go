@@ -27,7 +27,8 @@ func TestA16_ConnectionOfAnEndedTransactionIsLeftAlone(t *testing.T) {
 	background, err := pgxpool.New(t.Context(), s.dsn) // the router's polls must not take the inspected connection
 	require.NoError(t, err)
 	t.Cleanup(background.Close)
-	conns, late := make(chan *pgx.Conn, 1), make(chan bool)
+	conns := make(chan *pgx.Conn, 1)
+	late := make(chan bool)
 	first := true
 	log, _ := s.consumeWith(t, wmsql.BeginnerFromPgx(pool), pgxuow.Pool(background), wmsqlv4.Joiner, standardSchema, 3*time.Second, func(msg *message.Message) error {
 		if !first {

@@ -19,9 +19,11 @@ import (
 // A16: after the deadline, the subscriber takes the transaction back, so every method that a late handler calls
 // must fail. The race detector also checks for concurrent use.
 func TestA16_LateHandlerDoesNotReachThePgxTransaction(t *testing.T) {
-	s, w := newSite(t), ways["pgx"]
+	s := newSite(t)
+	w := ways["pgx"]
 	s.publish(t, standardSchema, s.id(0))
-	again, done := make(chan bool), make(chan bool)
+	again := make(chan bool)
+	done := make(chan bool)
 	first := true
 	log, _ := s.consume(t, w, standardSchema, 2*time.Second, func(msg *message.Message) error {
 		tx, err := uow.Tx[pgx.Tx](msg.Context())
@@ -80,7 +82,8 @@ func TestA16_MiddlewareEndsTheContextOfAJoinedHandler(t *testing.T) {
 			subscriber, err := newSubscriber(db, standardSchema, time.Minute)
 			require.NoError(t, err)
 			var end context.CancelFunc
-			first, log := true, testlog.New()
+			first := true
+			log := testlog.New()
 			r, err := newRouter(uow.New(beginner, dialect.Postgres), s.topic, subscriber, wmsqlv4.Joiner, func(msg *message.Message) error {
 				tx, err := w.tx(msg.Context())
 				if err != nil {

@@ -77,7 +77,8 @@ func (p plain) effects(t *testing.T) (n int) {
 func (p plain) run(t *testing.T, between func(handler, router context.Context, log *testlog.Logger)) (stop func()) {
 	db, beginner, closeDB, err := p.open(p.dsn)
 	require.NoError(t, err)
-	log, work := testlog.New(), uow.New(beginner, dialect.Postgres)
+	log := testlog.New()
+	work := uow.New(beginner, dialect.Postgres)
 	own, err := newSubscriber(db, standardSchema, time.Minute)
 	require.NoError(t, err)
 	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, log)

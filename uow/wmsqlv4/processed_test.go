@@ -17,7 +17,8 @@ import (
 // Only the subscriber's open transaction shows whether a joined message is processed.
 func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 	t.Parallel()
-	shared, errAudit := newSite(t), errors.New("the audit has failed")
+	shared := newSite(t)
+	errAudit := errors.New("the audit has failed")
 	after := func(fn func(*message.Message) error) message.HandlerMiddleware {
 		return func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {

@@ -33,7 +33,10 @@ func TestA16_QueueSchema(t *testing.T) {
 			if test.stops {
 				deadline = time.Minute
 			}
-			w, first, second, closing := ways["pgx"], true, make(chan struct{}), make(chan struct{})
+			w := ways["pgx"]
+			first := true
+			second := make(chan struct{})
+			closing := make(chan struct{})
 			handler := func(msg *message.Message) error {
 				tx, err := w.tx(msg.Context())
 				if err == nil {

@@ -58,7 +58,8 @@ func (s site) newService(t *testing.T, way string, strict bool) service {
 	v.subscriber, err = newSubscriber(db, standardSchema, time.Minute)
 	require.NoError(t, err)
 	cfg := router.Config{Inbox: v.inbox, Strict: strict, AcceptWarnings: []string{"database_can_lose_messages"}}
-	cfg.Retry.Interval, cfg.Accepted.Poll = time.Millisecond, 10*time.Millisecond
+	cfg.Retry.Interval = time.Millisecond
+	cfg.Accepted.Poll = 10 * time.Millisecond
 	v.Router, err = router.New(cfg, v.log)
 	require.NoError(t, err)
 	return v
@@ -210,7 +211,8 @@ func TestA16_StoredMessageHasTheSubscribersKindOfTransaction(t *testing.T) {
 	for _, topic := range []string{"sqlx", "pgx"} {
 		t.Run(topic, func(t *testing.T) {
 			s := shared.forTopic(topic)
-			v, handled := s.newService(t, topic, true), make(chan error, 1)
+			v := s.newService(t, topic, true)
+			handled := make(chan error, 1)
 			v.AddConsumerHandler(topic, topic, router.Configure(v.subscriber, router.SubscriberConfig{Joiner: wmsqlv4.Joiner}), func(msg *message.Message) error {
 				return errors.Join(
 					v.work.Do(msg.Context(), func(context.Context) error { return writeDirectly(msg) }, uow.At(sql.LevelRepeatableRead)),
@@ -341,7 +343,8 @@ func TestA26_DeadHookOfAJoinedHandlerRunsAtTheSubscribersLevel(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.publish(t, standardSchema, s.id(0))
-	v, levels := s.newService(t, "sql", false), make(chan string, 1)
+	v := s.newService(t, "sql", false)
+	levels := make(chan string, 1)
 	v.AddConsumerHandler("billing", s.topic, router.Configure(v.subscriber, router.SubscriberConfig{
 		Joiner: wmsqlv4.Joiner,
 		OnDead: func(ctx context.Context, _ inbox.Dead) error {

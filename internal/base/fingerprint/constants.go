@@ -24,7 +24,8 @@ var constants = func() []string {
 // It skips each position in which slotAt could have kept the code of another error with the same
 // text; see [Matches].
 func slotBeforeConstant(text []byte, i int) slot {
-	before, after := text[:i], text[i+1:]
+	before := text[:i]
+	after := text[i+1:]
 	n := constantLength(after)
 	switch {
 	case n == 0, i > 0 && !separator(before[i-1]):

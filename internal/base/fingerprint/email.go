@@ -19,16 +19,19 @@ func withoutAddresses(text []byte, codes []code) []byte {
 		}
 		at += from
 		from = at + 1
-		start, end := at-localLength(text[done:at]), from+domainLength(text[from:])
+		start := at - localLength(text[done:at])
+		end := from + domainLength(text[from:])
 		if start == at || end == from || inURLAuthority(text[:at]) {
 			continue
 		}
 		for start > done && end < len(text) && encloses(text[start-1], text[end]) {
-			start, end = start-1, end+1
+			start = start - 1
+			end = end + 1
 		}
 		out = append(append(out, text[done:start]...), address...)
 		moveCodes(codes, len(out)-len(address), end-start, len(address))
-		done, from = end, end
+		done = end
+		from = end
 	}
 	if out == nil {
 		return text
@@ -53,7 +56,8 @@ func localLength(text []byte) int {
 		if !continues(previous, r, "._-+%'’!$*^~") {
 			break
 		}
-		previous, start = r, start-size
+		previous = r
+		start = start - size
 	}
 	return len(bytes.TrimLeft(text[start:], "'")) // an opening quote, unlike in o'brien
 }
@@ -70,7 +74,8 @@ func domainLength(text []byte) int {
 		if !continues(previous, r, ".-_") {
 			break
 		}
-		previous, end = r, end+size
+		previous = r
+		end = end + size
 	}
 	domain := bytes.TrimRight(text[:end], ".-_")
 	if bytes.IndexByte(domain, '.') <= 0 {
@@ -96,5 +101,5 @@ func inURLAuthority(text []byte) bool {
 }
 
 func encloses(left, right byte) bool {
-	return left == '<' && right == '>' || left == right && (left == '"' || left == '\'' || left == '`')
+	return (left == '<' && right == '>') || (left == right && (left == '"' || left == '\'' || left == '`'))
 }

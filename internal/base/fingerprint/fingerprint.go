@@ -120,7 +120,8 @@ func Literal(text string) string {
 // firstLine returns the first line of text. It also includes the next line after a line that ends
 // in a colon, and any directly following list items that start with "* ".
 func firstLine(text string) string {
-	end, heading := 0, true
+	end := 0
+	heading := true
 	for line := range strings.Lines(text) {
 		said := strings.TrimSpace(line)
 		if said != "" && !heading && !strings.HasPrefix(said, "* ") {
@@ -139,12 +140,15 @@ func firstLine(text string) string {
 func withoutValues(text string, codes []code) ([]byte, []code) {
 	out := make([]byte, 0, len(text))
 	for signed := false; len(text) > 0; {
-		c, n, before := text[0], 1, len(out)
+		c := text[0]
+		n := 1
+		before := len(out)
 		switch {
 		case digit(c) || letter(c):
 			n = wordLength(text)
 			if value := valueLength(text, n); value > 0 {
-				out, n = appendVariable(out), value
+				out = appendVariable(out)
+				n = value
 			} else {
 				out = appendWord(out, text[:n])
 			}
@@ -163,7 +167,8 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 				out = append(out, blank...)
 			default:
 				var r rune
-				if r, n = utf8.DecodeRuneInString(text); !unicode.IsPrint(r) {
+				r, n = utf8.DecodeRuneInString(text)
+				if !unicode.IsPrint(r) {
 					r = utf8.RuneError
 				}
 				out = utf8.AppendRune(out, r)
@@ -240,7 +245,7 @@ func id(word string) bool { return len(word) >= minID && hexadecimal(word) }
 
 func isUUID(text string) bool {
 	for i := range len(text) {
-		if dash := i == 8 || i == 13 || i == 18 || i == 23; dash != (text[i] == '-') || !dash && !hexadecimal(text[i:i+1]) {
+		if dash := i == 8 || i == 13 || i == 18 || i == 23; dash != (text[i] == '-') || (!dash && !hexadecimal(text[i:i+1])) {
 			return false
 		}
 	}
@@ -270,7 +275,7 @@ func appendWord(out []byte, word string) []byte {
 
 func visible(c byte) bool { return ' ' < c && c < 0x7f }
 func digit(c byte) bool   { return '0' <= c && c <= '9' }
-func letter(c byte) bool  { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
+func letter(c byte) bool  { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
 
 func hexadecimal(text string) bool {
 	for i := range len(text) {

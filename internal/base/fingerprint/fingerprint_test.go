@@ -80,7 +80,8 @@ func TestLiteral(t *testing.T) {
 		}
 		return holds(message) && holds(string(bytes))
 	}, nil))
-	random, parts := rand.New(rand.NewPCG(22, 1)), []string{" ", "\t", "  ", "\n", ":\n", "* ", "-", "+", ".", "…", "#", "�", "\xff", "µs", "é", "17", "0x", "e", "ab", "rate"}
+	random := rand.New(rand.NewPCG(22, 1))
+	parts := []string{" ", "\t", "  ", "\n", ":\n", "* ", "-", "+", ".", "…", "#", "�", "\xff", "µs", "é", "17", "0x", "e", "ab", "rate"}
 	for range 20_000 {
 		var message strings.Builder
 		for range 1 + random.IntN(300) {

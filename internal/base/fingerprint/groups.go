@@ -28,7 +28,8 @@ type group struct{ consumer, topic, text string }
 // Add adds a failure to its group.
 func (g *Groups) Add(f Failure) {
 	if g.groups == nil {
-		g.groups, g.texts = map[group]*inbox.FailureGroup{}, map[string]string{}
+		g.groups = map[group]*inbox.FailureGroup{}
+		g.texts = map[string]string{}
 	}
 	text, known := g.texts[f.Error]
 	if !known {
@@ -53,7 +54,10 @@ func (g *Groups) Add(f Failure) {
 		entry.First = f.First
 	}
 	if !f.Last.Before(entry.Last) {
-		entry.Last, entry.MessageID, entry.Seq, entry.LastError = f.Last, f.MessageID, f.Seq, f.Error
+		entry.Last = f.Last
+		entry.MessageID = f.MessageID
+		entry.Seq = f.Seq
+		entry.LastError = f.Error
 	}
 }
 

@@ -38,7 +38,7 @@ const (
 func (s slot) accepts(value int) bool {
 	if s == httpError {
 		// Proxies and CDNs use 499 and 520 to 530.
-		return value >= 400 && http.StatusText(value) != "" || value == 499 || 520 <= value && value <= 530
+		return (value >= 400 && http.StatusText(value) != "") || value == 499 || (520 <= value && value <= 530)
 	}
 	return 100 <= value && value <= 599
 }
@@ -56,7 +56,8 @@ func withStatuses(text []byte, codes []code, classify func(text []byte, i int) s
 		if s == noStatus {
 			continue
 		}
-		out, done = append(slices.Grow(out, len(text)-done+2), text[done:i]...), i+1
+		out = append(slices.Grow(out, len(text)-done+2), text[done:i]...)
+		done = i + 1
 		start := len(out)
 		if j := slices.IndexFunc(codes, func(c code) bool { return c.offset == start }); j >= 0 && s.accepts(codes[j].value) {
 			out = strconv.AppendInt(out, int64(codes[j].value), 10)
@@ -73,8 +74,9 @@ func withStatuses(text []byte, codes []code, classify func(text []byte, i int) s
 
 // slotAt classifies the placeholder text[i] by the words around it.
 func slotAt(text []byte, i int) slot {
-	before, after := text[:i], text[i+1:]
-	if i > 0 && !separator(before[i-1]) || len(after) > 0 && letter(after[0]) {
+	before := text[:i]
+	after := text[i+1:]
+	if (i > 0 && !separator(before[i-1])) || (len(after) > 0 && letter(after[0])) {
 		return noStatus // part of a name, such as cus_# or #rd
 	}
 	if s := slotAfterKeyword(text, before, after); s != noStatus {
@@ -94,11 +96,13 @@ func slotAt(text []byte, i int) slot {
 func slotAfterKeyword(text, before, after []byte) slot {
 	var buf wordBuffer
 	word, rest := buf.lastWord(before)
-	direct, with := true, false
+	direct := true
+	with := false
 	for range 2 { // as in "responded with a 503"
 		switch string(word) {
 		case "with", "a", "an", "is", "was", "of", "back":
-			direct, with = false, with || string(word) == "with"
+			direct = false
+			with = with || string(word) == "with"
 			word, rest = buf.lastWord(rest)
 		}
 	}
@@ -112,21 +116,27 @@ func slotAfterKeyword(text, before, after []byte) slot {
 	case "status", "statuscode", "httpstatus", "httpstatuscode", "httpcode", "responsestatus", "responsecode", "errorcode":
 		s = anyStatus
 	case "http":
-		s, direct = anyStatus, direct && !bytes.HasSuffix(before, []byte(": ")) // net/http prefixes its errors with "http: "
+		// net/http prefixes its errors with "http: "
+		s = anyStatus
+		direct = direct && !bytes.HasSuffix(before, []byte(": "))
 	case "answered", "responded", "replied":
-		s, direct = anyStatus, false
+		s = anyStatus
+		direct = false
 	case "returned", "returns", "response", "error":
-		s, direct = httpError, false
+		s = httpError
+		direct = false
 	case "failed", "rejected", "refused", "declined", "service", "provider", "gateway", "upstream", "api":
 		if with || bytes.HasSuffix(before, []byte(": ")) { // as in "payment service: 503"
-			s, direct = httpError, false
+			s = httpError
+			direct = false
 		}
 	case "got", "received":
 		if !comparesValues(text) {
-			s, direct = httpError, false
+			s = httpError
+			direct = false
 		}
 	}
-	if s == noStatus || !direct && counts(after) {
+	if s == noStatus || (!direct && counts(after)) {
 		return noStatus
 	}
 	return s
@@ -179,7 +189,7 @@ func counts(after []byte) bool {
 
 func startsClause(before []byte) bool {
 	n := len(before)
-	return n == 0 || strings.IndexByte(`(["`, before[n-1]) >= 0 || n > 1 && before[n-1] == ' ' && strings.IndexByte(":,;", before[n-2]) >= 0
+	return n == 0 || strings.IndexByte(`(["`, before[n-1]) >= 0 || (n > 1 && before[n-1] == ' ' && strings.IndexByte(":,;", before[n-2]) >= 0)
 }
 
 // reasons holds the reason phrases of the HTTP error codes, such as "Service Unavailable".

@@ -25,7 +25,8 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	default:
 		return p, nil
 	}
-	r, found := read(publisher), p
+	r := read(publisher)
+	found := p
 	if m := r.typeAt("config.Marshaler"); m != (Type{}) {
 		found.CustomMarshaler = m.Package != t.Package
 		if !found.CustomMarshaler && m.Name != "DefaultMarshalerUnmarshaler" {

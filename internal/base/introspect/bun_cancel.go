@@ -20,11 +20,13 @@ func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
 	if found != bun {
 		return nil, nil
 	}
-	r, config := read(inner), "conf"
+	r := read(inner)
+	config := "conf"
 	if _, missing := r.lookup(config); missing {
 		config = "cfg" // older versions
 	}
-	network, address := r.string(config+".Network"), r.string(config+".Addr")
+	network := r.string(config + ".Network")
+	address := r.string(config + ".Addr")
 	dial := fieldAs[func(context.Context, string, string) (net.Conn, error)](r, config+".Dialer")
 	target := &CancelTarget{
 		PID: uint32(r.int("processID")), Secret: uint32(r.int("secretKey")),

@@ -28,7 +28,8 @@ func OnSQLConn() bool {
 	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
 	for more := true; more; {
 		var frame runtime.Frame
-		if frame, more = frames.Next(); strings.HasPrefix(frame.Function, "database/sql.(*Conn).") {
+		frame, more = frames.Next()
+		if strings.HasPrefix(frame.Function, "database/sql.(*Conn).") {
 			return true
 		}
 	}

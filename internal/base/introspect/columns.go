@@ -23,7 +23,8 @@ func IsStandardDestination(dest any) bool {
 	}
 	t := reflect.TypeOf(dest)
 	for t.Kind() == reflect.Pointer && t.Name() == "" { // a named pointer can point to itself
-		if t = t.Elem(); t.Implements(reflect.TypeFor[sql.Scanner]()) {
+		t = t.Elem()
+		if t.Implements(reflect.TypeFor[sql.Scanner]()) {
 			return true
 		}
 	}
@@ -93,7 +94,8 @@ func pgxOID(types reflect.Value, typeName string) (uint64, error) {
 			oids = append(oids, t.Elem().FieldByName("OID").Uint())
 		}
 	}
-	if oids = slices.Compact(oids); len(oids) != 1 {
+	oids = slices.Compact(oids)
+	if len(oids) != 1 {
 		return 0, fmt.Errorf("pgx has no unique type named %s", typeName)
 	}
 	return oids[0], nil

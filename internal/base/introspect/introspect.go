@@ -51,7 +51,7 @@ func (t Type) In(path string) bool {
 	for path != "" && rest != "" {
 		var got string
 		rest, got = cutLast(rest)
-		if before, want := cutLast(path); got == want || strings.HasPrefix(want, "watermill-") && strings.HasPrefix(got, want+"-") {
+		if before, want := cutLast(path); got == want || (strings.HasPrefix(want, "watermill-") && strings.HasPrefix(got, want+"-")) {
 			path = before
 		} else if strings.TrimRight(got, "0123456789") != "v" {
 			return false

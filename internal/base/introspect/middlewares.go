@@ -33,7 +33,8 @@ func HasMiddlewares(router any, handler string) bool {
 // middlewares returns the functions of a handler's middlewares. An unknown function is nil.
 func middlewares(router any, handler string) (functions []*runtime.Func, err error) {
 	r := read(router)
-	list, mu := r.kind("middlewares", reflect.Slice), fieldAs[*sync.RWMutex](r, "middlewaresLock")
+	list := r.kind("middlewares", reflect.Slice)
+	mu := fieldAs[*sync.RWMutex](r, "middlewaresLock")
 	if mu == nil || !list.IsValid() {
 		r.fail("it has no list of middlewares")
 		return nil, r.err
@@ -42,7 +43,9 @@ func middlewares(router any, handler string) (functions []*runtime.Func, err err
 	defer mu.RUnlock()
 	for i := range list.Len() {
 		r.root = list.Index(i)
-		fn, owner, forAll := r.kind("Handler", reflect.Func), r.string("HandlerName"), r.bool("IsRouterLevel")
+		fn := r.kind("Handler", reflect.Func)
+		owner := r.string("HandlerName")
+		forAll := r.bool("IsRouterLevel")
 		if fn.IsValid() && (forAll || owner == handler) {
 			functions = append(functions, runtime.FuncForPC(fn.Pointer()))
 		}

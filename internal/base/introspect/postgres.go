@@ -38,12 +38,14 @@ func Postgres(conn any) (*PostgresConn, error) {
 
 func readPQ(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
-	r, pid := read(conn), "pid"
+	r := read(conn)
+	pid := "pid"
 	if _, missing := r.lookup(pid); missing {
 		pid = "processID" // older versions
 	}
 	c := &PostgresConn{PID: uint32(r.int(pid)), Socket: fieldAs[net.Conn](r, libPQ.socket), Reader: fieldAs[*bufio.Reader](r, "buf")}
-	if c.Execer, _ = conn.(driver.ExecerContext); c.Execer == nil || c.Socket == nil || c.Reader == nil {
+	c.Execer, _ = conn.(driver.ExecerContext)
+	if c.Execer == nil || c.Socket == nil || c.Reader == nil {
 		r.fail("it has no socket, reader or ExecContext method")
 	}
 	return c, r.err
@@ -53,7 +55,7 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 func readPGX(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
 	r := read(conn)
-	if config := r.field("connConfig"); r.err != nil || config.IsZero() && !closesItsConn(r) {
+	if config := r.field("connConfig"); r.err != nil || (config.IsZero() && !closesItsConn(r)) {
 		return &PostgresConn{Borrowed: true}, r.err
 	}
 	execer, ok := conn.(driver.ExecerContext)

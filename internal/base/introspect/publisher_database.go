@@ -21,7 +21,7 @@ func UsesDatabase(publisher any) bool {
 	v := indirect(reflect.ValueOf(publisher))
 	for i := 0; v.Kind() == reflect.Struct && i < v.NumField(); i++ {
 		field := v.Field(i)
-		if matches(field.Type()) || field.Kind() == reflect.Interface && !field.IsNil() && matches(field.Elem().Type()) {
+		if matches(field.Type()) || (field.Kind() == reflect.Interface && !field.IsNil() && matches(field.Elem().Type())) {
 			return true
 		}
 	}

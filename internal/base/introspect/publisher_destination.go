@@ -24,7 +24,8 @@ func PublishersDiffer(a, b any, topic string) bool {
 // can contain a password.
 func destination(publisher any, topic string) (settings []string, err error) {
 	defer recoverAs(&err, publisher)
-	r, config := read(publisher), "config"
+	r := read(publisher)
+	config := "config"
 	if r.of.In(rabbitMQPackage) || r.of.In(nativeKafkaPackage) {
 		config = "cfg"
 	}

@@ -25,7 +25,8 @@ func (r *reader) fail(detail string) {
 func (r *reader) lookup(path string) (v reflect.Value, missing bool) {
 	v = r.root
 	for name := range strings.SplitSeq(path, ".") {
-		if v = indirect(v); !v.IsValid() {
+		v = indirect(v)
+		if !v.IsValid() {
 			break
 		}
 		index := fieldIndex(v.Type(), name)

@@ -98,7 +98,8 @@ func CallSite() string {
 	frames := runtime.CallersFrames(callers)
 	for more := true; more && len(sites) < most; {
 		var frame runtime.Frame
-		if frame, more = frames.Next(); isApplication(frame) {
+		frame, more = frames.Next()
+		if isApplication(frame) {
 			dir, file := path.Split(frame.File)
 			sites = append(sites, fmt.Sprintf("%s:%d", path.Join(path.Base(dir), file), frame.Line))
 		}

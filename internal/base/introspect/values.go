@@ -5,7 +5,7 @@ import "reflect"
 // IsNil reports whether v is nil or a nil pointer.
 func IsNil(v any) bool {
 	value := reflect.ValueOf(v)
-	return !value.IsValid() || value.Kind() == reflect.Pointer && value.IsNil()
+	return !value.IsValid() || (value.Kind() == reflect.Pointer && value.IsNil())
 }
 
 // Comparable reports whether == can compare v without panicking.

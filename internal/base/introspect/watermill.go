@@ -92,7 +92,8 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 	r := read(v)
 	add := func(setting Setting, unsafe bool) {
 		if r.err != nil {
-			errs, r.err = append(errs, r.err), nil
+			errs = append(errs, r.err)
+			r.err = nil
 		} else if unsafe {
 			found = append(found, setting)
 		}
@@ -107,8 +108,10 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 	case "kafka.Subscriber":
 		add(KafkaNewestOffset, r.int("config.OverwriteSaramaConfig.Consumer.Offsets.Initial") == kafkaOffsetNewest)
 	case "nats.Publisher", "nats.Subscriber":
-		core, conn := r.bool("config.JetStream.Disabled"), "conn.conn"
-		if add(NATSCore, core); core {
+		core := r.bool("config.JetStream.Disabled")
+		conn := "conn.conn"
+		add(NATSCore, core)
+		if core {
 			conn = "conn"
 		} else if name == "nats.Subscriber" {
 			add(NATSAutoAck, !hasManualAck(r.kind("config.JetStream.SubscribeOptions", reflect.Slice)))

@@ -39,7 +39,8 @@ func queueArgument(r *reader, name string) reflect.Value {
 // AMQPUsesExchange reports whether a publisher or subscriber of watermill-amqp or of package rabbitmq
 // declares an exchange.
 func AMQPUsesExchange(v any) (bool, error) {
-	r, config := read(v), "config"
+	r := read(v)
+	config := "config"
 	if r.of.In(rabbitMQPackage) {
 		config = "cfg"
 	}

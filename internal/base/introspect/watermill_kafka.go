@@ -114,7 +114,8 @@ func RecordIn(ctx context.Context) *Record {
 
 // IsSavedRecord reports whether a result of [SaveKafkaValues] describes the record of [RecordIn].
 func IsSavedRecord(ctx context.Context, encoded string) bool {
-	r, saved := RecordIn(ctx), RecordIn(WithKafkaValues(context.Background(), encoded))
+	r := RecordIn(ctx)
+	saved := RecordIn(WithKafkaValues(context.Background(), encoded))
 	return r != nil && saved != nil && r.Partition == saved.Partition && r.Offset == saved.Offset && r.Timestamp.Equal(saved.Timestamp)
 }
 
@@ -146,7 +147,8 @@ func SaveKafkaValues(ctx context.Context) string {
 		case time.Time:
 			saved.Set(name, "time "+v.Format(time.RFC3339Nano))
 		case []byte:
-			if saved.Set(name, "bytes "+string(v)); v == nil {
+			saved.Set(name, "bytes "+string(v))
+			if v == nil {
 				saved.Set(name, "nil")
 			}
 		}

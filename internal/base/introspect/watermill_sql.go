@@ -18,7 +18,8 @@ func IsSQLTxKey(key any) bool { return TypeOf(key).In(sqlPackage) }
 func SQLTxKey(ctx, ancestor context.Context) (found any) {
 	for _, key := range contextEntries(ctx, ancestor) {
 		if IsSQLTxKey(key) {
-			if found = key; isTx(ctx.Value(key)) {
+			found = key
+			if isTx(ctx.Value(key)) {
 				break
 			}
 		}

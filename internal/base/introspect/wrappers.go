@@ -12,7 +12,8 @@ import (
 func Unwrap[T any](v T) (inner T, hasMethod bool) {
 	defer func() { _ = recover() }() // Unwrap can be promoted from a nil pointer
 	m := reflect.ValueOf(v).MethodByName("Unwrap")
-	if hasMethod = isGetter(m); hasMethod {
+	hasMethod = isGetter(m)
+	if hasMethod {
 		inner, _ = nonNil[T](m.Call(nil)[0])
 	}
 	return inner, hasMethod
@@ -24,7 +25,8 @@ func isGetter(m reflect.Value) bool {
 
 // Embeds reports whether v is a struct, or points to a struct, that embeds an implementation of I.
 func Embeds[I any](v any) bool {
-	s, want := reflect.Indirect(reflect.ValueOf(v)), reflect.TypeFor[I]()
+	s := reflect.Indirect(reflect.ValueOf(v))
+	want := reflect.TypeFor[I]()
 	for i := 0; s.Kind() == reflect.Struct && i < s.NumField(); i++ {
 		if f := s.Type().Field(i); f.Anonymous && (f.Type.AssignableTo(want) || reflect.PointerTo(f.Type).AssignableTo(want)) {
 			return true

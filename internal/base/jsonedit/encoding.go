@@ -41,8 +41,9 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 // wideEncoding detects UTF-16 and UTF-32, and returns the size of a code unit, or 0 for any other
 // encoding. It needs no byte order mark, because JSON starts with an ASCII character.
 func wideEncoding(data []byte) (name string, width int, order binary.ByteOrder) {
-	first := func(unit uint32) bool { return unit == 0xfeff || 0 < unit && unit < utf8.RuneSelf }
-	le, be := binary.LittleEndian, binary.BigEndian
+	first := func(unit uint32) bool { return unit == 0xfeff || (0 < unit && unit < utf8.RuneSelf) }
+	le := binary.LittleEndian
+	be := binary.BigEndian
 	switch {
 	case len(data) >= 4 && first(le.Uint32(data)):
 		return "UTF-32LE", 4, le
@@ -60,12 +61,14 @@ func wideEncoding(data []byte) (name string, width int, order binary.ByteOrder) 
 // [utf16.Decode] would silently replace it.
 func decodeWide(data []byte, width int, order binary.ByteOrder) (text []byte, ok bool) {
 	for len(data) >= width {
-		r, size := rune(order.Uint16(data)), width
+		r := rune(order.Uint16(data))
+		size := width
 		if width == 4 {
 			r = rune(order.Uint32(data))
 		} else if utf16.IsSurrogate(r) && len(data) >= 4 {
 			if pair := utf16.DecodeRune(r, rune(order.Uint16(data[2:]))); pair != utf8.RuneError {
-				r, size = pair, 4
+				r = pair
+				size = 4
 			}
 		}
 		if !utf8.ValidRune(r) {

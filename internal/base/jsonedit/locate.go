@@ -72,9 +72,11 @@ func (p *parser) advanceTo(in place) {
 }
 
 func (p *parser) value(depth int) bool {
-	switch p.advanceTo(inValue); {
+	p.advanceTo(inValue)
+	switch {
 	case depth == maxDepth && p.accept("{["):
-		p.at, p.in = p.at-1, tooDeep
+		p.at = p.at - 1
+		p.in = tooDeep
 		return false
 	case p.accept("{"):
 		return p.list("}", func() bool { return p.key() && p.value(depth+1) })
@@ -93,11 +95,13 @@ func (p *parser) value(depth int) bool {
 }
 
 func (p *parser) list(end string, element func() bool) bool {
-	if p.acceptRun(space); p.accept(end) {
+	p.acceptRun(space)
+	if p.accept(end) {
 		return true
 	}
 	for element() {
-		if p.advanceTo(afterValue); !p.accept(",") {
+		p.advanceTo(afterValue)
+		if !p.accept(",") {
 			return p.accept(end)
 		}
 	}
@@ -105,7 +109,8 @@ func (p *parser) list(end string, element func() bool) bool {
 }
 
 func (p *parser) key() bool {
-	if p.advanceTo(beforeKey); !p.accept(`"`) || !p.restOfString() {
+	p.advanceTo(beforeKey)
+	if !p.accept(`"`) || !p.restOfString() {
 		return false
 	}
 	p.advanceTo(afterKey)

@@ -64,7 +64,7 @@ func (e escapedError) Error() string { return e.text }
 func (e escapedError) Unwrap() error { return e.cause }
 
 func isControl(r rune) bool {
-	return unicode.IsControl(r) || r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+	return unicode.IsControl(r) || (r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp))
 }
 
 func hasControls(text string) bool {

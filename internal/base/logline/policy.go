@@ -46,8 +46,11 @@ func (p *Policy) EndStartup() (events []string, errs []error) {
 	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	events, errs = p.events, p.errs
-	p.started, p.events, p.errs = true, nil, nil
+	events = p.events
+	errs = p.errs
+	p.started = true
+	p.events = nil
+	p.errs = nil
 	slices.Sort(events)
 	return slices.Compact(events), errs
 }

@@ -121,7 +121,8 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 	if r == nil {
 		return true
 	}
-	key, now := groupKey{event: event, error: fingerprint.Text(fmt.Sprint(err))}, time.Now()
+	key := groupKey{event: event, error: fingerprint.Text(fmt.Sprint(err))}
+	now := time.Now()
 	key.consumer, _ = fields["consumer"].(string)
 	key.topic, _ = fields["topic"].(string)
 	r.mu.Lock()
@@ -131,7 +132,9 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 		g.logged++
 		return true
 	}
-	if g.count, g.latest = g.count+1, summary; g.timer == nil {
+	g.count = g.count + 1
+	g.latest = summary
+	if g.timer == nil {
 		g.timer = time.AfterFunc(g.until.Sub(now), func() { r.summarize(g) })
 	}
 	return false
@@ -141,8 +144,10 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 func (r *repeats) group(key groupKey, now time.Time) *group {
 	ended := func(_ groupKey, g *group) bool { return g.count == 0 && !now.Before(g.until) }
 	if r.groups[key] == nil && len(r.groups) >= maxGroups {
-		if maps.DeleteFunc(r.groups, ended); len(r.groups) >= maxGroups {
-			key.topic, key.error = "", ""
+		maps.DeleteFunc(r.groups, ended)
+		if len(r.groups) >= maxGroups {
+			key.topic = ""
+			key.error = ""
 		}
 	}
 	if g := r.groups[key]; g != nil && !ended(key, g) {
@@ -158,11 +163,15 @@ func (r *repeats) group(key groupKey, now time.Time) *group {
 // summarize logs the lines that g has counted, and starts its next period.
 func (r *repeats) summarize(g *group) {
 	r.mu.Lock()
-	count, latest := g.count, g.latest
+	count := g.count
+	latest := g.latest
 	if g.timer != nil {
 		g.timer.Stop()
 	}
-	g.until, g.count, g.latest, g.timer = time.Now().Add(repeatsPeriod), 0, nil, nil
+	g.until = time.Now().Add(repeatsPeriod)
+	g.count = 0
+	g.latest = nil
+	g.timer = nil
 	r.mu.Unlock()
 	if count > 0 {
 		latest(count)

@@ -12,7 +12,8 @@ import (
 )
 
 func TestRiskUsesTheWarningLevelOrElseTheErrorLevel(t *testing.T) {
-	risk, policy := logline.Risk{Event: "unsafe", Message: "WARNING: unsafe"}, &logline.Policy{}
+	risk := logline.Risk{Event: "unsafe", Message: "WARNING: unsafe"}
+	policy := &logline.Policy{}
 	var out bytes.Buffer
 	risk.Log(policy.Attach(watermill.NewSlogLogger(slog.New(slog.NewTextHandler(&out, nil)))).With(nil), nil)
 	require.Contains(t, out.String(), "level=WARN")

@@ -45,7 +45,7 @@ func ResolveConsumer(s Naming) (name, former string) {
 // MayBelongTo reports whether name could be the current or former default consumer name of one of
 // the service's handlers.
 func MayBelongTo(name string, s Naming) bool {
-	return s.Service != "" && strings.HasPrefix(name, s.Service+"/") || !s.NewService && !strings.Contains(name, "/")
+	return (s.Service != "" && strings.HasPrefix(name, s.Service+"/")) || (!s.NewService && !strings.Contains(name, "/"))
 }
 
 // ConsumerProblem returns the reason why name is not a valid consumer name, or "" if it is valid.

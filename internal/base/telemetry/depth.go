@@ -140,9 +140,14 @@ func (w *watch) refresh(looking chan struct{}) {
 	defer w.mu.Unlock()
 	good := min(max(lookEvery, lookShare*min(took, w.took)), maxCached)
 	if err != nil {
-		depths, good = nil, lookEvery // a stale result would hide the outage
+		// a stale result would hide the outage
+		depths = nil
+		good = lookEvery
 	}
-	w.known, w.failed, w.looking, w.took = depths, err != nil, nil, took
+	w.known = depths
+	w.failed = err != nil
+	w.looking = nil
+	w.took = took
 	w.until = time.Now().Add(good)
 }
 

@@ -54,7 +54,8 @@ func TestC12_SlowQueriesKeepTheGaugesPresentAndRecent(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			for range 5 {
-				want, changed := pending.Add(1), time.Now()
+				want := pending.Add(1)
+				changed := time.Now()
 				for got := collect(); got != want; got = collect() {
 					require.Equal(t, want-1, got)
 					time.Sleep(time.Second)
@@ -81,7 +82,8 @@ func TestC12_SeriesPerTopicAreLimited(t *testing.T) {
 	}
 	defer ObservePausedTopics(provider, func(context.Context) ([]string, error) { return topics, nil })()
 
-	want, got := map[string]int64{otherTopics: 2 * maxTopics}, map[string]int64{}
+	want := map[string]int64{otherTopics: 2 * maxTopics}
+	got := map[string]int64{}
 	for _, topic := range topics[:maxTopics] {
 		want[topic] = 2
 	}

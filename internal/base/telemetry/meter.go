@@ -58,9 +58,11 @@ type options struct {
 func newMeter(provider metric.MeterProvider, label string) *meter {
 	m := &meter{Meter: orGlobal(provider).Meter(Scope), label: label}
 	if named, ok := provider.(routerProvider); ok {
-		m.router, provider = []attribute.KeyValue{attribute.String("router", named.name)}, named.provider
+		m.router = []attribute.KeyValue{attribute.String("router", named.name)}
+		provider = named.provider
 	}
-	if provider = orGlobal(provider); TypeName(provider) == "global.meterProvider" {
+	provider = orGlobal(provider)
+	if TypeName(provider) == "global.meterProvider" {
 		m.placeholder = provider
 	}
 	return m

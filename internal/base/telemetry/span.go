@@ -75,7 +75,7 @@ func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 // results of describe. Without a provider, describe is not called.
 func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe func() (topic string, attributes []attribute.KeyValue)) (context.Context, trace.Span) {
 	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(metadata))
-	if t.off || t.placeholder != nil && otel.GetTracerProvider() == t.placeholder {
+	if t.off || (t.placeholder != nil && otel.GetTracerProvider() == t.placeholder) {
 		return t.startWithoutProvider(ctx, describe)
 	}
 	topic, attributes := describe()

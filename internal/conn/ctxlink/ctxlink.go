@@ -25,7 +25,8 @@ func To(ctx context.Context) *Link { return new(Link).To(ctx) }
 // To makes l a link to ctx, and returns l. l must be unused.
 func (l *Link) To(ctx context.Context) *Link {
 	l.deadline, _ = ctx.Deadline()
-	l.done, l.parent = ctx.Done(), ctx
+	l.done = ctx.Done()
+	l.parent = ctx
 	return l
 }
 

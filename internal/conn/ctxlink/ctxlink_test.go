@@ -12,7 +12,8 @@ func TestLinkFollowsItsParentUntilItIsCut(t *testing.T) {
 	type key struct{}
 	deadline := time.Now().Add(time.Hour)
 	parent, cancel := context.WithDeadline(context.WithValue(t.Context(), key{}, "value"), deadline)
-	link, cut := To(parent), To(parent)
+	link := To(parent)
+	cut := To(parent)
 	child, stop := context.WithCancel(link)
 	defer stop()
 	got, _ := link.Deadline()

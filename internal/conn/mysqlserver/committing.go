@@ -18,7 +18,7 @@ func Refuse(words [4]string, query string) error {
 	case "USE":
 		return fmt.Errorf("mysqluow: USE in a unit of work would also affect later messages on this connection; qualify table names with the database instead: %.60s", query)
 	case "CREATE", "DROP":
-		if words[1] == "TEMPORARY" || words[1] == "OR" && words[3] == "TEMPORARY" || words[1] == "PREPARE" {
+		if words[1] == "TEMPORARY" || (words[1] == "OR" && words[3] == "TEMPORARY") || words[1] == "PREPARE" {
 			return nil
 		}
 	case "ROLLBACK":

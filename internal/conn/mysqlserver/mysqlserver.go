@@ -84,7 +84,8 @@ func (s Settings) Problems() (found []Problem) {
 		found = append(found, StatementLogging)
 	}
 	if setting, required := s.staleReads(); setting != "" {
-		cluster, when := s.Cluster(), "after a failover"
+		cluster := s.Cluster()
+		when := "after a failover"
 		if cluster.MultiWriter() {
 			when = "after a failover or with writes on several nodes"
 		}

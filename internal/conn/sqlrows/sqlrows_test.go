@@ -23,7 +23,9 @@ func (r *numbers) Scan(dest ...any) error {
 }
 
 func TestEachAndFirst(t *testing.T) {
-	errScan, errRead, errClose := errors.New("scan"), errors.New("read"), errors.New("close")
+	errScan := errors.New("scan")
+	errRead := errors.New("read")
+	errClose := errors.New("close")
 	for name, tt := range map[string]struct {
 		rows    numbers
 		scanned []int
@@ -52,7 +54,8 @@ func TestEachAndFirst(t *testing.T) {
 				}
 			}
 
-			rows, n := tt.rows, 0
+			rows := tt.rows
+			n := 0
 			var scanned []int
 			err := Each(&rows, func(scan Scan) error {
 				err := scan(&n)
@@ -62,7 +65,8 @@ func TestEachAndFirst(t *testing.T) {
 			check(rows, err)
 			assert.Equal(t, tt.scanned, scanned)
 
-			rows, n = tt.rows, 0
+			rows = tt.rows
+			n = 0
 			found, err := First(&rows, &n)
 			check(rows, err)
 			assert.Equal(t, tt.found, found)

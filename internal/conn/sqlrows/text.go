@@ -11,7 +11,8 @@ type Text struct {
 
 // Set sets t to value, which is nil for NULL. It does not retain value.
 func (t *Text) Set(value []byte) {
-	if t.Valid = value != nil; t.String != string(value) {
+	t.Valid = value != nil
+	if t.String != string(value) {
 		t.String = string(value)
 	}
 }

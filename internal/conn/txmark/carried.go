@@ -20,7 +20,7 @@ var Required atomic.Bool
 // transaction needs no mark, and Do would not recognize it inside another context.
 func Separate(ctx context.Context) context.Context {
 	_, request := ctx.(*connpool.Request)
-	if value := ctx.Value(Carried{}); value == (separate{}) || request && value == nil {
+	if value := ctx.Value(Carried{}); value == (separate{}) || (request && value == nil) {
 		return ctx
 	}
 	return context.WithValue(ctx, Carried{}, separate{})

@@ -68,7 +68,8 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	if !r.Started(ctx) {
 		return
 	}
-	table, warned := NewRouters(r.Work), false
+	table := NewRouters(r.Work)
+	warned := false
 	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
 	h.Host, _ = os.Hostname() // the host is only displayed
 	var saved *Report         // the stored report of h.ID
@@ -76,13 +77,17 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n++ {
 		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
 		if consumers := r.Consumers(); h.ID == "" || !slices.Equal(consumers, h.Consumers) {
-			h.ID, h.Consumers, saved = rand.Text(), consumers, nil
+			h.ID = rand.Text()
+			h.Consumers = consumers
+			saved = nil
 		}
 		if time.Since(written) > Expiry-period {
 			saved = nil // a peer may delete the report together with the expired heartbeat
 		}
 		h.PurgeLag = time.Duration(lag.Load())
-		next, began, done := h, time.Now(), new(progress)
+		next := h
+		began := time.Now()
+		done := new(progress)
 		if report := (&Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}); !report.equal(saved) {
 			next.Report = report
 		}

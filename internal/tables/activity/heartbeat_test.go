@@ -18,7 +18,8 @@ import (
 
 func TestE11_HeartbeatIsWrittenOncePerPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, logger := newFaulty(t), watermill.NewCaptureLogger()
+		f := newFaulty(t)
+		logger := watermill.NewCaptureLogger()
 		var consumer atomic.Value
 		consumer.Store("billing")
 		defer Reporter{

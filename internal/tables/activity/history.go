@@ -45,7 +45,8 @@ type History struct {
 
 // NewHistory returns the history of box. It does not query the database.
 func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
-	attempts, purgeSQL := optional.New(work, "attempts.sql"), sqlrun.New(work, purge.File)
+	attempts := optional.New(work, "attempts.sql")
+	purgeSQL := sqlrun.New(work, purge.File)
 	return &History{
 		box: box, attempts: attempts, counts: optional.New(work, countsFile), purgeSQL: purgeSQL, pace: purge.NewPace(work),
 		beforeRecord:   attempts.Choose("before_record"),
@@ -63,7 +64,8 @@ type Failure struct {
 // it must return true first. RecordFailure returns an error only if the transaction is lost.
 func (h *History) RecordFailure(ctx context.Context, f Failure, wanted func(context.Context, optional.Tx) (bool, error)) (added bool, err error) {
 	ok, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-		if added = wanted == nil; !added {
+		added = wanted == nil
+		if !added {
 			if added, err = wanted(ctx, tx); err != nil || !added {
 				return err
 			}

@@ -48,15 +48,19 @@ func NewOverruns(work *uow.UnitOfWork) *Overruns {
 
 // Report keeps o in the table until ctx is canceled. After a crash, the row expires like a heartbeat.
 func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
-	id, began, sent := rand.Text(), time.Now().Add(-o.Running), false
+	id := rand.Text()
+	began := time.Now().Add(-o.Running)
+	sent := false
 	ctx = connpool.ForLease(ctx, period) // hung handlers may hold all connections
 	for wait := firstOverrunWrite; timeutil.Sleep(ctx, wait); wait = period {
-		current, first := Overrun{o.Consumer, o.Seq, time.Since(began)}, !sent
+		current := Overrun{o.Consumer, o.Seq, time.Since(began)}
+		first := !sent
 		err := withDeadline(ctx, period, func(ctx context.Context) error { return t.Write(ctx, id, current, first) })
 		if errors.Is(err, errors.ErrUnsupported) {
 			continue
 		}
-		if sent = true; err != nil && ctx.Err() == nil {
+		sent = true
+		if err != nil && ctx.Err() == nil {
 			t.warn.Do(func() {
 				logOverrunNotSaved.Log(logger, watermill.LogFields{"consumer": o.Consumer, "err": err.Error()})
 			})

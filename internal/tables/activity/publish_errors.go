@@ -125,7 +125,9 @@ func merged(a, b inbox.FailureGroup) inbox.FailureGroup {
 	if b.Last.After(a.Last) {
 		a, b = b, a
 	}
-	a.Dead, a.Failing, a.Uncounted = a.Dead+b.Dead, a.Failing+b.Failing, a.Uncounted+b.Uncounted
+	a.Dead = a.Dead + b.Dead
+	a.Failing = a.Failing + b.Failing
+	a.Uncounted = a.Uncounted + b.Uncounted
 	if b.First.Before(a.First) {
 		a.First = b.First
 	}

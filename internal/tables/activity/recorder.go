@@ -76,7 +76,8 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 		r.ctx, r.cancel = context.WithCancel(context.Background())
 		recorders.Store(work, r)
 	}
-	if r.users++; r.logger == nil {
+	r.users++
+	if r.logger == nil {
 		r.logger = logger
 	}
 	return sync.OnceFunc(r.stop)
@@ -110,7 +111,8 @@ func (r *recorder) tick() {
 	}
 	r.schedule()
 	lifecycle.Lock()
-	logger, warn := r.logger, r.logger != nil && !r.warned
+	logger := r.logger
+	warn := r.logger != nil && !r.warned
 	r.warned = r.warned || warn
 	lifecycle.Unlock()
 	if warn {

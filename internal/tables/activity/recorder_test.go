@@ -70,7 +70,8 @@ func wait(d time.Duration) {
 
 func TestE10_CountsAreWrittenOncePerPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, logger := newFaulty(t), watermill.NewCaptureLogger()
+		f := newFaulty(t)
+		logger := watermill.NewCaptureLogger()
 		stop := Start(f.work, logger)
 
 		Count(f.work, "billing", Processed, 7)

@@ -97,7 +97,8 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 		if h.Report != nil {
 			// A router's heartbeat does not depend on its report, which the next write repeats.
 			err := r.writeReport(ctx, h)
-			if done.reported.Store(err == nil); err != nil && (h.Standalone() || errors.Is(err, uow.ErrRollbackOnly)) {
+			done.reported.Store(err == nil)
+			if err != nil && (h.Standalone() || errors.Is(err, uow.ErrRollbackOnly)) {
 				return err
 			}
 		}
@@ -135,8 +136,12 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 // The heartbeat of a forwarder also needs a newer forwarder, which may have any name if the expired
 // one was standalone.
 func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
-	names, consumers, expired := map[string]bool{}, map[string]bool{}, 0
-	forwarder, unreported := false, map[string]bool{} // a router without a report may run a forwarder
+	names := map[string]bool{}
+	consumers := map[string]bool{}
+	expired := 0
+	// a router without a report may run a forwarder
+	forwarder := false
+	unreported := map[string]bool{}
 	for _, h := range all {
 		if !h.Live() {
 			replaced := names[h.Name] && !slices.ContainsFunc(h.Consumers, func(name string) bool { return !consumers[name] })
@@ -149,8 +154,10 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 			}
 			expired++
 		}
-		current, names[h.Name] = append(current, h), true
-		forwarder, unreported[h.Name] = forwarder || h.Forwards(), unreported[h.Name] || h.Report == nil
+		current = append(current, h)
+		names[h.Name] = true
+		forwarder = forwarder || h.Forwards()
+		unreported[h.Name] = unreported[h.Name] || h.Report == nil
 		for _, name := range h.Consumers {
 			consumers[name] = true
 		}

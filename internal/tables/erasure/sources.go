@@ -62,6 +62,7 @@ func (s *Source) Add(topic string, payload []byte) {
 // They are ambiguous if the payload is empty, or the ID is shared or is neither a UUID nor a ULID.
 // The topic of a webhook's message, or of one accepted without a topic, is its consumer's name.
 func (s *Source) Matches(topic string, payload []byte) bool {
-	digest, ambiguous := sha256.Sum256(payload), !s.uniqueID || s.Shared || len(payload) == 0
+	digest := sha256.Sum256(payload)
+	ambiguous := !s.uniqueID || s.Shared || len(payload) == 0
 	return slices.ContainsFunc(s.contents, func(c content) bool { return c.digest == digest && (!ambiguous || c.topic == topic) })
 }

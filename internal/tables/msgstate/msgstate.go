@@ -78,7 +78,7 @@ func Explain(found []inbox.Finding, paused []inbox.Pause, blocked func(inbox.Fin
 		}
 		found[i].Blocked = blocked(f)
 		found[i].Paused = slices.ContainsFunc(paused, func(p inbox.Pause) bool {
-			return p.Name == f.Consumer || f.Consumer == "" && storage.OnlyTopics(p.Name).Selects(f.Topic)
+			return p.Name == f.Consumer || (f.Consumer == "" && storage.OnlyTopics(p.Name).Selects(f.Topic))
 		})
 	}
 }

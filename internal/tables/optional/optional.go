@@ -116,7 +116,7 @@ func query[T any](ctx context.Context, f *Feature, small bool, name string, args
 			return tx.Each(ctx, name, args, collect)
 		}, uow.ReadOnly())
 	}
-	if !small && db.HasSettings() || InTransaction(ctx, f.work) || f.unavailable.Load() {
+	if (!small && db.HasSettings()) || InTransaction(ctx, f.work) || f.unavailable.Load() {
 		err = inTransaction()
 	} else {
 		err = f.classify(db.Fallback(sqlrun.IfRetryable, db.LookEach(ctx, name, args, collect), inTransaction))

@@ -37,7 +37,8 @@ func (s *Snapshot) trusted() bool {
 // not answer promptly, it returns the last known state, so only [Cache.MayStart] can allow a handler
 // to start.
 func (c *Cache) Paused(ctx context.Context, name string) bool {
-	last, limit := c.Last(), patience
+	last := c.Last()
+	limit := patience
 	switch paused := last.Has(name); {
 	case last.trusted():
 		return paused
@@ -63,7 +64,8 @@ func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	if err != nil || !paused {
 		return err == nil, err
 	}
-	running, expired := c.Last().runningAt(name), c.expired.Load()
+	running := c.Last().runningAt(name)
+	expired := c.expired.Load()
 	return time.Since(running) < startAge && (expired == nil || running.After(*expired)), nil
 }
 

@@ -63,7 +63,8 @@ func (m *Memory) Rename(former, name string) {
 	from, paused := m.search(former)
 	if to, exists := m.search(name); paused && !exists {
 		p := m.list[from]
-		p.Name, p.Since = name, time.Now().UTC()
+		p.Name = name
+		p.Since = time.Now().UTC()
 		m.list = slices.Insert(m.list, to, p)
 		expireCaches()
 	}

@@ -42,7 +42,8 @@ func (t *Table) Pause(ctx context.Context, p inbox.Pause) (changed bool, err err
 func (t *Table) Resume(ctx context.Context, name string) (changed bool, err error) {
 	err = t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		deleted, err := tx.Exec(ctx, "resume", t.box, name)
-		if changed = deleted > 0; err != nil {
+		changed = deleted > 0
+		if err != nil {
 			return err
 		}
 		expireAtCommit(ctx)
@@ -72,7 +73,8 @@ func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 
 func clean(p inbox.Pause) inbox.Pause {
 	const limit = inbox.MaxID - len("…")
-	p.By, p.Reason = inbox.Clean(p.By, limit), inbox.Clean(p.Reason, limit)
+	p.By = inbox.Clean(p.By, limit)
+	p.Reason = inbox.Clean(p.Reason, limit)
 	return p
 }
 

@@ -55,7 +55,7 @@ func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, 
 		if err := scan(append([]any{&row.At, &row.Seq}, dest...)...); err != nil {
 			return err
 		}
-		if row.At > c.Next.At || row.At == c.Next.At && row.Seq > c.Next.Seq {
+		if row.At > c.Next.At || (row.At == c.Next.At && row.Seq > c.Next.Seq) {
 			c.Next = row
 		}
 		n++

@@ -27,7 +27,8 @@ func (f *fake) kind(name string) Kind {
 	return Kind{Name: name, Age: time.Hour, Delete: func(_ context.Context, c *Chunk) (int64, error) {
 		f.starts = append(f.starts, c.From.At)
 		n := min(f.rows, int64(c.Limit))
-		if c.Next = (Cursor{At: c.From.At + n}); f.err != nil {
+		c.Next = (Cursor{At: c.From.At + n})
+		if f.err != nil {
 			return 0, f.err
 		}
 		f.rows -= n
@@ -38,7 +39,8 @@ func (f *fake) kind(name string) Kind {
 func TestA18_SeriesReturnsToTheStartOnlyAtItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Series
-		long, short := &fake{rows: 45}, &fake{rows: 3}
+		long := &fake{rows: 45}
+		short := &fake{rows: 3}
 		purge := func(want int64) {
 			n, err := s.Purge(t.Context(), []Kind{long.kind("long"), short.kind("short")}, 10)
 			require.NoError(t, err)

@@ -64,7 +64,8 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 			total += n
 			if t.From != (Cursor{}) {
 				// The cutoff stays, so that newly expired rows cannot prolong the series.
-				t.From, t.Limit = Cursor{}, t.Limit-int(n)
+				t.From = Cursor{}
+				t.Limit = t.Limit - int(n)
 				resumed = append(resumed, t)
 			}
 		}

@@ -37,23 +37,29 @@ func (f *folder) fold(text []byte) []byte {
 			if 'A' <= c && c <= 'Z' {
 				c += 'a' - 'A'
 			}
-			last, lastOut = i, len(out)
-			out, i = append(out, c), i+1
+			last = i
+			lastOut = len(out)
+			out = append(out, c)
+			i = i + 1
 			continue
 		}
 		if r, size := utf8.DecodeRune(text[i:]); r < utf8.RuneError {
 			if entry := f.lookup(r); entry.starts {
-				last, lastOut = i, len(out)
-				out, i = append(out, entry.text...), i+size
+				last = i
+				lastOut = len(out)
+				out = append(out, entry.text...)
+				i = i + size
 				continue
 			}
 		}
 		// The rune may belong to the previous character, so convert that again.
 		for out = out[:lastOut]; last <= i; {
 			folded, size := f.character(text[last:])
-			out, last = append(out, folded...), last+size
+			out = append(out, folded...)
+			last = last + size
 		}
-		i, lastOut = last, len(out)
+		i = last
+		lastOut = len(out)
 	}
 	f.buffer = out
 	return out
@@ -67,9 +73,12 @@ func (f *folder) source(text []byte, start, end int) (from, to int) {
 		if folded <= start {
 			from = to + min(n, start-folded)
 		}
-		if to, folded = to+n, folded+n; folded < end {
+		to = to + n
+		folded = folded + n
+		if folded < end {
 			character, size := f.character(text[to:])
-			to, folded = to+size, folded+len(character)
+			to = to + size
+			folded = folded + len(character)
 		}
 	}
 	return from, to
@@ -84,7 +93,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 	}
 	for size < len(text) {
 		next, n := utf8.DecodeRune(text[size:])
-		if next < utf8.RuneError && f.lookup(next).starts || next >= utf8.RuneError && startsCharacter(next) {
+		if (next < utf8.RuneError && f.lookup(next).starts) || (next >= utf8.RuneError && startsCharacter(next)) {
 			break
 		}
 		size += n

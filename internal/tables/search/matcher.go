@@ -91,7 +91,7 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 
 // contains always tries the exact text, because folding can join its last letter with a following mark.
 func (m *Matcher) contains(content []byte) bool {
-	return bytes.Contains(content, m.text) || m.query.IgnoreCase && bytes.Contains(m.folder.fold(content), m.foldedText)
+	return bytes.Contains(content, m.text) || (m.query.IgnoreCase && bytes.Contains(m.folder.fold(content), m.foldedText))
 }
 
 // Match is an occurrence of the search text in a payload. Its slices share the payload's memory.
@@ -126,7 +126,8 @@ func occurrence(content, text []byte) (offset int, wholeWord bool) {
 			return bytes.Index(content, text), false
 		}
 		start := end + i
-		if end = start + len(text); !splitsWord(content, start) && !splitsWord(content, end) {
+		end = start + len(text)
+		if !splitsWord(content, start) && !splitsWord(content, end) {
 			return start, true
 		}
 	}

@@ -156,7 +156,8 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 		return false, nil
 	}
 	r.planner.mu.Lock()
-	indexed, until := r.planner.indexed, r.planner.until
+	indexed = r.planner.indexed
+	until := r.planner.until
 	r.planner.mu.Unlock()
 	if time.Now().Before(until) {
 		return indexed, nil
@@ -166,7 +167,9 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	}
 	r.planner.mu.Lock()
 	defer r.planner.mu.Unlock()
-	if r.planner.indexed, r.planner.until = indexed, time.Now().Add(recheck); indexed {
+	r.planner.indexed = indexed
+	r.planner.until = time.Now().Add(recheck)
+	if indexed {
 		r.planner.until = time.Now().Add(max(recheck, r.TrustIndexes))
 	}
 	return indexed, nil
@@ -209,12 +212,13 @@ func runVariant[T any](ctx context.Context, r *Runner, name string, run func(que
 // MySQL statement, the commit fails, and the next call succeeds.
 func (r *Runner) Dropped(err error) bool {
 	const keyDoesNotExist = 1176
-	if err == nil || dialect.MySQLNumber(err) != keyDoesNotExist && !strings.Contains(err.Error(), "no such index") {
+	if err == nil || (dialect.MySQLNumber(err) != keyDoesNotExist && !strings.Contains(err.Error(), "no such index")) {
 		return false
 	}
 	r.planner.mu.Lock()
 	defer r.planner.mu.Unlock()
-	r.planner.indexed, r.planner.until = false, time.Now().Add(recheck)
+	r.planner.indexed = false
+	r.planner.until = time.Now().Add(recheck)
 	return true
 }
 

@@ -24,13 +24,15 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 	if r.Sharing(ctx) {
 		return fn(ctx)
 	}
-	if ctx = uow.Detach(ctx); !r.HasSettings() {
+	ctx = uow.Detach(ctx)
+	if !r.HasSettings() {
 		return fn(ctx)
 	}
 	var finished, final bool
 	err := r.work.Do(ctx, r.WithoutScans(func(ctx context.Context) error {
 		err := fn(context.WithValue(ctx, sharedKey{}, r.work))
-		finished, final = err == nil, r.final(err)
+		final = r.final(err)
+		finished = err == nil
 		return err
 	}), uow.ReadOnly())
 	switch {

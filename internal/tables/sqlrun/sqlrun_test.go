@@ -53,7 +53,8 @@ INSERT INTO numbers VALUES (1), (2);
 
 func TestEveryCallSelectsTheIndexVariant(t *testing.T) {
 	for indexed, want := range map[bool]int{false: 1, true: 2} {
-		work, ctx := newWork(t, indexed), t.Context()
+		work := newWork(t, indexed)
+		ctx := t.Context()
 		db := sqlrun.New(work, file)
 
 		written, err := db.OwnExec(ctx, "write")
@@ -88,7 +89,8 @@ func TestMissingStatementIsSkipped(t *testing.T) {
 
 func TestFallback(t *testing.T) {
 	db := sqlrun.New(newWork(t, false), file)
-	errTimeout, errRepeated := errors.New("statement timeout"), errors.New("the read was repeated")
+	errTimeout := errors.New("statement timeout")
+	errRepeated := errors.New("the read was repeated")
 	again := func() error { return errRepeated }
 	for _, test := range []struct{ first, ifRetryable, ifFailed error }{
 		{nil, nil, nil},

@@ -81,7 +81,7 @@ func matches(pattern, topic string) bool {
 
 // covers reports whether the pattern wide matches every topic that the pattern narrow matches.
 func covers(wide, narrow string) bool {
-	return wide == narrow || strings.HasSuffix(wide, "*") && matches(wide, strings.TrimSuffix(narrow, "*"))
+	return wide == narrow || (strings.HasSuffix(wide, "*") && matches(wide, strings.TrimSuffix(narrow, "*")))
 }
 
 func matchesAny(patterns, topic string) bool {

@@ -19,7 +19,8 @@ func TestTopicFilterAnd(t *testing.T) {
 	}
 	for _, f := range filters {
 		for _, g := range filters {
-			both, none := f.And(g), true
+			both := f.And(g)
+			none := true
 			for _, topic := range topics {
 				if both.Selects(topic) != (f.Selects(topic) && g.Selects(topic)) {
 					t.Fatalf("%+v and %+v are wrong about %q", f, g, topic)

@@ -25,7 +25,8 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 			p, seen := all[name]
 			if !seen {
 				// Activity after the expiry comes from a process without a heartbeat, as after a rollback.
-				p.Age, p.Expired = h.Age, !h.Live() && !lastActive(name).After(h.SeenAt.Add(activity.Expiry))
+				p.Age = h.Age
+				p.Expired = !h.Live() && !lastActive(name).After(h.SeenAt.Add(activity.Expiry))
 			}
 			if h.Live() {
 				p.Live++
@@ -51,14 +52,17 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 // A forwarder of an earlier release reports nothing. The state is therefore unknown instead of expired
 // if a message was published after the expiry, or if a live router has no report.
 func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Process) {
-	seen, unreported := false, false
+	seen := false
+	unreported := false
 	for _, h := range heartbeats {
-		unreported = unreported || h.Live() && h.Report == nil
+		unreported = unreported || (h.Live() && h.Report == nil)
 		if !h.Forwards() {
 			continue
 		}
 		if !seen {
-			seen, p.Age, p.Expired = true, h.Age, !h.Live() && !unreported && !lastActive.After(h.SeenAt.Add(activity.Expiry))
+			seen = true
+			p.Expired = !h.Live() && !unreported && !lastActive.After(h.SeenAt.Add(activity.Expiry))
+			p.Age = h.Age
 		}
 		if h.Live() {
 			p.Live++

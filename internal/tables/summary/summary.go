@@ -60,7 +60,8 @@ func (i Item) Where() string {
 	if i.Outbox {
 		names = append(names, "outbox")
 	}
-	if names = slices.Concat(names, i.Consumers, i.Routers); len(names) > named {
+	names = slices.Concat(names, i.Consumers, i.Routers)
+	if len(names) > named {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), len(names)-named)
 	}
 	return strings.Join(names, ", ")

@@ -29,7 +29,8 @@ type Page struct{ blocks []string }
 // Add appends blocks, such as headings and paragraphs. It ignores empty ones.
 func (p *Page) Add(blocks ...string) {
 	for _, block := range blocks {
-		if block = strings.TrimSpace(block); block != "" {
+		block = strings.TrimSpace(block)
+		if block != "" {
 			p.blocks = append(p.blocks, block)
 		}
 	}

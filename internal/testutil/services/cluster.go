@@ -36,7 +36,8 @@ func (c *Cluster) Stop() error {
 	if c.dir != nil {
 		err = errors.Join(err, c.dir.remove())
 	}
-	c.epmd, c.dir = nil, nil
+	c.epmd = nil
+	c.dir = nil
 	return err
 }
 
@@ -70,7 +71,8 @@ func (k kind) withBinaries(ctx context.Context) (_ kind, err error) {
 		k.bin, err = k.download(ctx, os.Stderr)
 		return k, err
 	}
-	if k.bin = k.binaries.installed(); k.bin != "" {
+	k.bin = k.binaries.installed()
+	if k.bin != "" {
 		return k, nil
 	}
 	remedy := "to install them, run `make test-matrix`"

@@ -81,7 +81,8 @@ func (o GaleraOptions) form(ctx context.Context, c *Cluster, k kind) error {
 		} else {
 			// A copy of the first node's data makes a snapshot transfer unnecessary.
 			clone := n.setup[0]
-			clone.path, clone.arguments = "/bin/cp", []string{"-a", filepath.Join(c.nodeDirectory(0), "data"), "data"}
+			clone.path = "/bin/cp"
+			clone.arguments = []string{"-a", filepath.Join(c.nodeDirectory(0), "data"), "data"}
 			n.setup = []command{clone}
 		}
 		c.add(k, n)

@@ -34,7 +34,8 @@ func composeAnswers(ctx context.Context) error {
 func docker(ctx context.Context, arguments ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "docker", arguments...)
 	var out, printed bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &printed
+	cmd.Stdout = &out
+	cmd.Stderr = &printed
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("docker %s: %w: %s", arguments[0], err, tail(printed.String(), 1))
 	}

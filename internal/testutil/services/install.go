@@ -57,7 +57,8 @@ func aptGet(ctx context.Context, arguments ...string) error {
 	cmd := exec.CommandContext(ctx, "apt-get", append([]string{"-q", "-o", "DPkg::Lock::Timeout=300"}, arguments...)...)
 	cmd.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
 	var printed bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &printed, &printed
+	cmd.Stdout = &printed
+	cmd.Stderr = &printed
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("apt-get %s: %w: %s", arguments[0], err, tail(printed.String(), 3))
 	}

@@ -72,7 +72,8 @@ func (o KafkaOptions) prepare(directory func(node int) string, bin string) ([]*n
 		if err != nil {
 			return nil, err
 		}
-		n.url, n.listeners = addresses["PLAINTEXT"], addresses
+		n.url = addresses["PLAINTEXT"]
+		n.listeners = addresses
 		nodes = append(nodes, n)
 	}
 	return nodes, nil

@@ -18,7 +18,8 @@ func TestKafkaStartsOnlyOnRequest(t *testing.T) {
 
 func TestKafkaJarsAreFoundInADistribution(t *testing.T) {
 	root := t.TempDir()
-	bin, libs := fakePrograms(t, filepath.Join(root, "bin"), ""), fakePrograms(t, filepath.Join(root, "libs"), "", "kafka-clients-4.0.0.jar")
+	bin := fakePrograms(t, filepath.Join(root, "bin"), "")
+	libs := fakePrograms(t, filepath.Join(root, "libs"), "", "kafka-clients-4.0.0.jar")
 	t.Setenv(KafkaBinVariable, root)
 	_, err := KafkaClassPath(t.Context())
 	require.ErrorContains(t, err, KafkaBinVariable+"="+root+": no kafka_2.*.jar")

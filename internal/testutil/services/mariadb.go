@@ -123,6 +123,8 @@ func mysqlNode(dir, bin string, port int, options ...string) (*node, error) {
 		install.arguments = []string{"--no-defaults", data, "--initialize-insecure"}
 	}
 	server.arguments = append(server.arguments, options...)
-	server.stopSignal, server.crashSignal, server.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGTERM
+	server.stopSignal = syscall.SIGTERM
+	server.crashSignal = syscall.SIGKILL
+	server.deathSignal = syscall.SIGTERM
 	return &node{url: mysqlURL(port), log: filepath.Join(dir, "server.log"), setup: []command{install}, run: []command{server}}, nil
 }

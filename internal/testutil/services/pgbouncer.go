@@ -55,7 +55,8 @@ func pgbouncerConfig(port int, postgres string) (string, error) {
 	}
 	host, serverPort, err := net.SplitHostPort(server.Host)
 	if err != nil {
-		host, serverPort = server.Hostname(), "5432"
+		host = server.Hostname()
+		serverPort = "5432"
 	}
 	target := fmt.Sprintf("host=%s port=%s user=%s", host, serverPort, server.User.Username())
 	if password, has := server.User.Password(); has {

@@ -69,7 +69,8 @@ func (p plan) useLocal(ctx context.Context, noContainers error, options Options)
 	if err := Install(ctx, options.Log, packagesOf(missing)...); err != nil {
 		return errors.Join(err, missingError(missing))
 	}
-	if missing = p.findInstalled(); len(missing) > 0 {
+	missing = p.findInstalled()
+	if len(missing) > 0 {
 		return fmt.Errorf("after apt-get succeeded: %w", missingError(missing))
 	}
 	return nil

@@ -15,7 +15,8 @@ func TestStopLeavesNoProcessOrData(t *testing.T) {
 	}
 	running, err := Start(t.Context(), Options{Only: []string{"postgres"}, Private: true})
 	require.NoError(t, err)
-	leader, dir := running.Server("postgres").running[0].cmd.Process, running.dir.path
+	leader := running.Server("postgres").running[0].cmd.Process
+	dir := running.dir.path
 	require.NoError(t, running.Stop())
 	assert.False(t, groupAlive(leader))
 	assert.NoDirExists(t, dir)

@@ -29,8 +29,10 @@ type command struct {
 
 func (c command) prepare(log *os.File) *exec.Cmd {
 	cmd := exec.Command(c.path, c.arguments...)
-	cmd.Dir, cmd.Env = c.directory, c.variables
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Dir = c.directory
+	cmd.Env = c.variables
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = c.attributes()
 	return cmd
 }

@@ -90,7 +90,8 @@ func (r rabbitNode) name() string { return fmt.Sprintf("watermill-inbox-%d@local
 
 // prepare writes the node's files. The result runs two commands: epmd and the broker.
 func (r rabbitNode) prepare(dir, bin string) (*node, error) {
-	script, erlang := filepath.Join(bin, "rabbitmq-server"), erlangDirectory(bin)
+	script := filepath.Join(bin, "rabbitmq-server")
+	erlang := erlangDirectory(bin)
 	user, err := serverAccount("rabbitmq")
 	if err != nil {
 		return nil, err
@@ -98,7 +99,8 @@ func (r rabbitNode) prepare(dir, bin string) (*node, error) {
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
-	config, plugins := filepath.Join(dir, "rabbitmq.conf"), filepath.Join(dir, "enabled_plugins")
+	config := filepath.Join(dir, "rabbitmq.conf")
+	plugins := filepath.Join(dir, "enabled_plugins")
 	settings := fmt.Sprintf("listeners.tcp.1 = 127.0.0.1:%d\nlog.console.level = warning\n%s\n", r.amqpPort, r.config)
 	enabled := "[" + strings.Join(r.plugins, ",") + "].\n"
 	if err := errors.Join(os.WriteFile(config, []byte(settings), 0o644), os.WriteFile(plugins, []byte(enabled), 0o644)); err != nil {
@@ -135,12 +137,16 @@ func (r rabbitNode) prepare(dir, bin string) (*node, error) {
 	// Start the name server epmd explicitly. If the node started it, it would detach and outlive the node.
 	names := base
 	names.path = filepath.Join(erlang, "epmd")
-	names.stopSignal, names.crashSignal, names.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGKILL
+	names.stopSignal = syscall.SIGTERM
+	names.crashSignal = syscall.SIGKILL
+	names.deathSignal = syscall.SIGKILL
 
 	// The node shuts down cleanly on SIGTERM.
 	server := base
 	server.path = script
-	server.stopSignal, server.crashSignal, server.deathSignal = syscall.SIGTERM, syscall.SIGKILL, syscall.SIGKILL
+	server.stopSignal = syscall.SIGTERM
+	server.crashSignal = syscall.SIGKILL
+	server.deathSignal = syscall.SIGKILL
 
 	control := base
 	control.path = filepath.Join(bin, "rabbitmqctl")

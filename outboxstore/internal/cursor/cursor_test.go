@@ -59,7 +59,8 @@ func TestSlowFullClaims(t *testing.T) {
 			p := s.scan().Next(s.now)
 			s.Equal(wantFull, p.Full)
 			s.Equal(wantFull, p.KeysFrom == NoKeyMark)
-			if s.now = s.now.Add(took); p.Full {
+			s.now = s.now.Add(took)
+			if p.Full {
 				s.scan().ScannedKeys(nil, "", "", 1000, s.now)
 			}
 			s.scan().Seen([]Row{{Due: 50 * second}}, "")
@@ -73,7 +74,8 @@ func TestSlowFullClaims(t *testing.T) {
 			}
 		}
 	}
-	slow, verySlow := takes(200*time.Millisecond, true), takes(time.Minute, true)
+	slow := takes(200*time.Millisecond, true)
+	verySlow := takes(time.Minute, true)
 	rules{
 		"one slow claim changes nothing":    {slow, busyFor(1), full},
 		"the cooldown follows the duration": {slow, busyFor(1), slow, busyFor(4), full},
@@ -139,9 +141,12 @@ func TestFilterScan(t *testing.T) {
 	keysFrom := func(want int64) step { return func(s *scenario) { searches(true)(s); s.Equal(want, s.pos.KeysFrom) } }
 	more := func(want bool) step { return func(s *scenario) { s.Equal(want, s.more, "more") } }
 	queue := func(keys ...string) step { return func(s *scenario) { s.set.Enqueue(keys) } }
-	full, resumes, nothing := from(beforeAnyDue), from(99*second), finds(FilterResult{})
+	full := from(beforeAnyDue)
+	resumes := from(99 * second)
+	nothing := finds(FilterResult{})
 	const slow = 100 * time.Millisecond
-	slowSearch, slowMarkedSearch := finds(FilterResult{SearchTook: slow}), finds(FilterResult{SearchTook: slow, CanMark: true, Oldest: 1000})
+	slowSearch := finds(FilterResult{SearchTook: slow})
+	slowMarkedSearch := finds(FilterResult{SearchTook: slow, CanMark: true, Oldest: 1000})
 	page := make([]string, MaxKeys)
 	for i := range page {
 		page[i] = fmt.Sprint(i)

@@ -92,7 +92,8 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := FilterPosition{From: s.mark - markLag.Microseconds(), AfterKey: s.cursor}
-	if p.Full = s.mark == 0 || !now.Before(s.fullAt); p.Full {
+	p.Full = s.mark == 0 || !now.Before(s.fullAt)
+	if p.Full {
 		p.From = beforeAnyDue
 	}
 	s.rewound = math.MaxInt64
@@ -104,7 +105,8 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 		p.KeysFrom = s.keys.next(now)
 	}
 	n := min(len(s.queue), MaxKeys)
-	p.Queued, s.queue = s.queue[:n:n], s.queue[n:]
+	p.Queued = s.queue[:n:n]
+	s.queue = s.queue[n:]
 	for _, key := range p.Queued {
 		delete(s.queued, key)
 	}
@@ -113,7 +115,9 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 
 // Finish records the results of the claim at p, and reports whether another claim would examine other rows.
 func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (more bool) {
-	filled, leased, newest := r.Filled, map[string]bool{}, int64(math.MinInt64)
+	filled := r.Filled
+	leased := map[string]bool{}
+	newest := int64(math.MinInt64)
 	for _, row := range r.Rows {
 		if key := row.Key; key != "" {
 			leased[key] = true
@@ -129,32 +133,42 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 	defer s.mu.Unlock()
 	switch {
 	case !p.Full && !filled && s.crowded: // there is now room for the rows that were left
-		s.mark, more = 0, true
+		s.mark = 0
+		more = true
 	case !p.Full:
 		s.mark = max(s.mark, newest)
 	case filled && newest != math.MinInt64: // resume within the backlog of selected rows
-		s.mark, s.fullAt, s.crowded = newest, now.Add(FullEvery), false
+		s.mark = newest
+		s.fullAt = now.Add(FullEvery)
+		s.crowded = false
 	default:
-		s.mark, s.fullAt, s.crowded = r.Clock, now.Add(max(FullEvery, cooldown(r.ClaimTook))), filled
+		s.fullAt = now.Add(max(FullEvery, cooldown(r.ClaimTook)))
+		s.mark = r.Clock
+		s.crowded = filled
 	}
 	s.mark = min(s.mark, s.rewound)
 	s.keys.seen(r.Rows)
 	if p.Search {
-		s.cursor, s.searchAt, s.cooling = "", now, false
+		s.cursor = ""
+		s.searchAt = now
+		s.cooling = false
 		if len(r.Found) == MaxKeys {
 			s.cursor = r.Found[MaxKeys-1]
 		} else if p.AfterKey == "" {
-			slow, marks := r.SearchTook >= cheapSearch, r.CanMark && p.KeysFrom == NoKeyMark
+			slow := r.SearchTook >= cheapSearch
+			marks := r.CanMark && p.KeysFrom == NoKeyMark
 			if marks {
 				s.keys.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
 			}
 			// A new mark may make the next search cheap, so cool down only if that has failed before.
-			if s.slow = slow && (s.slow || !marks || s.keys.seq <= 0); s.slow {
-				s.searchAt, s.cooling = now.Add(cooldown(r.SearchTook)), true
+			s.slow = slow && (s.slow || !marks || s.keys.seq <= 0)
+			if s.slow {
+				s.searchAt = now.Add(cooldown(r.SearchTook))
+				s.cooling = true
 			}
 		}
 	}
-	return more || len(s.queue) > 0 || p.Search && (p.AfterKey != "" || s.cursor != "")
+	return more || len(s.queue) > 0 || (p.Search && (p.AfterKey != "" || s.cursor != ""))
 }
 
 // Enqueue makes the next claims examine the given ordering keys.
@@ -163,7 +177,8 @@ func (s *FilterScan) Enqueue(keys []string) {
 	defer s.mu.Unlock()
 	for _, key := range keys {
 		if !s.queued[key] && len(s.queue) < maxQueuedKeys {
-			s.queue, s.queued[key] = append(s.queue, key), true
+			s.queue = append(s.queue, key)
+			s.queued[key] = true
 		}
 	}
 }
@@ -173,7 +188,8 @@ func (s *FilterScan) Enqueue(keys []string) {
 func (s *FilterScan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mark, s.rewound = min(s.mark, due), min(s.rewound, due)
+	s.mark = min(s.mark, due)
+	s.rewound = min(s.rewound, due)
 	if due == 0 {
 		s.keys.rewind(0)
 	}
@@ -189,6 +205,8 @@ func (s *FilterScan) rewindKeys(seq int64) {
 func (s *FilterScan) Restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mark, s.rewound, s.searchAt = 0, 0, time.Time{}
+	s.mark = 0
+	s.rewound = 0
+	s.searchAt = time.Time{}
 	s.keys.rewind(0)
 }

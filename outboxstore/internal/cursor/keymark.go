@@ -35,7 +35,8 @@ func (m *keyMark) next(now time.Time) int64 {
 	if m.seq > 0 && now.Before(m.expires) {
 		return m.seq
 	}
-	if m.seq = 0; m.paused == "" {
+	m.seq = 0
+	if m.paused == "" {
 		m.rewound = math.MaxInt64
 	}
 	return NoKeyMark
@@ -56,14 +57,16 @@ func (m *keyMark) set(oldest int64, expires time.Time) {
 	if oldest == 0 {
 		oldest = m.claimed
 	}
-	m.seq, m.expires = min(max(oldest, 0)-keyMarkLag, m.rewound), expires
+	m.seq = min(max(oldest, 0)-keyMarkLag, m.rewound)
+	m.expires = expires
 }
 
 // searched records a search without a mark, from the key after to the key stopped. Each is "" at its end of the
 // index. Consecutive searches count together, because a claim stops early while the queue has a backlog.
 func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Time) {
 	consecutive := after == "" || after == m.paused
-	switch m.paused = ""; {
+	m.paused = ""
+	switch {
 	case !consecutive:
 	case stopped == "":
 		m.set(oldest, expires)
@@ -76,5 +79,6 @@ func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Tim
 
 // rewind makes the next search include the given sequence number. If seq is 0, it drops the mark.
 func (m *keyMark) rewind(seq int64) {
-	m.seq, m.rewound = min(m.seq, seq), min(m.rewound, seq)
+	m.seq = min(m.seq, seq)
+	m.rewound = min(m.rewound, seq)
 }

@@ -68,12 +68,15 @@ func (s *Scan) NextAt(now time.Time, clock int64) Position {
 
 func (s *Scan) next(now time.Time) Position {
 	if s.rewound != 0 {
-		s.mark, s.rewound = min(s.mark, s.rewound), 0
+		s.mark = min(s.mark, s.rewound)
+		s.rewound = 0
 	}
 	cooling := now.Before(s.coolUntil) && now.Before(s.busyUntil)
-	periodic := s.full.IsZero() || now.Sub(s.full) >= FullEvery && !cooling
+	periodic := s.full.IsZero() || (now.Sub(s.full) >= FullEvery && !cooling)
 	if periodic {
-		s.full, s.noShortcuts, s.keys.expires = now, false, now
+		s.full = now
+		s.noShortcuts = false
+		s.keys.expires = now
 	}
 	p := Position{
 		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || periodic, periodic: periodic,
@@ -97,7 +100,8 @@ func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time)
 		s.busyUntil = now.Add(FullEvery)
 	}
 	if p.periodic {
-		s.coolUntil, s.fullTook = now.Add(cooldown(min(took, s.fullTook))), took
+		s.coolUntil = now.Add(cooldown(min(took, s.fullTook)))
+		s.fullTook = took
 	}
 }
 
@@ -173,7 +177,8 @@ func (s *Scan) RepeatFull() {
 func (s *Scan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mark, s.rewound = min(s.mark, due), min(cmp.Or(s.rewound, due), due)
+	s.mark = min(s.mark, due)
+	s.rewound = min(cmp.Or(s.rewound, due), due)
 	if due == 0 {
 		s.full = time.Time{} // a running claim may still advance the mark
 		s.keys.rewind(0)

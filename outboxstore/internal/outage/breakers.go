@@ -67,10 +67,12 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 		limit := min(max(b.cfg.MaxPartialBackoff(), t.spread()), b.cfg.MaxRetry)
 		t.until = now.Add(Backoff(b.cfg.MinRetry, limit, t.trips))
 		t.trips++
-		t.several, t.deferred = t.deferred > 1, 0
+		t.several = t.deferred > 1
+		t.deferred = 0
 		t.rows.probed(now)
 	}
-	if log = now.Sub(t.logged) > time.Minute; log {
+	log = now.Sub(t.logged) > time.Minute
+	if log {
 		t.logged = now
 	}
 	return log
@@ -108,7 +110,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	}
 	wait := min(max(t.until.Sub(now), 0)+t.spread(), b.cfg.MaxRetry)
 	t.deferred++
-	tried, stalled := t.rows.record(row.Seq, failed, now.Add(wait+b.yield)), t.trips > stalledAfter
+	tried := t.rows.record(row.Seq, failed, now.Add(wait+b.yield))
+	stalled := t.trips > stalledAfter
 	switch {
 	case t.several && stalled && tried:
 		wait += b.yield
@@ -129,7 +132,8 @@ func (b *Breakers) Published(row Row) {
 	defer b.mu.Unlock()
 	delete(b.deferred, row.Seq)
 	if t, found := b.topics[row.Topic]; found {
-		t.trips, t.until = 0, time.Time{}
+		t.trips = 0
+		t.until = time.Time{}
 	}
 }
 
@@ -166,7 +170,8 @@ type roundRobin struct {
 // tried, or too many failed rows are tracked, it starts a new pass.
 func (r *roundRobin) probed(now time.Time) {
 	if now.After(r.end) || len(r.failed) >= maxRows {
-		r.last, r.failed = r.newest, map[int64]bool{}
+		r.last = r.newest
+		r.failed = map[int64]bool{}
 	}
 }
 

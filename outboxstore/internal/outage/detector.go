@@ -75,7 +75,8 @@ func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.
 	tripped = d.failures >= Probes && d.trip()
 	// A single failing row must not fail readiness. An unready service may get no more traffic, so
 	// no other row would ever show that the broker is available.
-	d.severalRows, d.lastSeq = d.severalRows || d.lastSeq != 0 && d.lastSeq != seq, seq
+	d.severalRows = d.severalRows || (d.lastSeq != 0 && d.lastSeq != seq)
+	d.lastSeq = seq
 	if d.trips > 0 && d.severalRows {
 		d.failReadiness(err, now)
 	}
@@ -102,7 +103,8 @@ func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 			// series of bad messages. Use the shortest backoff, to reach the rows behind them
 			// quickly.
 			if d.firstFailure {
-				steps, d.firstFailure = 0, false
+				steps = 0
+				d.firstFailure = false
 				d.shortBackoffs++
 			}
 			d.backoffEnd = now.Add(d.cfg.backoff(steps))
@@ -110,7 +112,8 @@ func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 		if wait := d.backoffEnd.Sub(now); wait > 0 {
 			return wait
 		}
-		d.down, d.failures = false, 0
+		d.down = false
+		d.failures = 0
 	}
 	d.backoffEnd = time.Time{}
 	return 0
@@ -146,5 +149,6 @@ func (d *Detector) trip() bool {
 
 func (d *Detector) failReadiness(err error, now time.Time) {
 	// No backoff exceeds MaxBackoff. The rest allows for the next poll and the claim.
-	d.cause, d.retryBy = err, now.Add(d.cfg.MaxBackoff+d.cfg.Poll+time.Second)
+	d.cause = err
+	d.retryBy = now.Add(d.cfg.MaxBackoff + d.cfg.Poll + time.Second)
 }

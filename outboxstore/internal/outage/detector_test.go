@@ -7,7 +7,9 @@ import (
 )
 
 func TestDetector(t *testing.T) {
-	retry, first, expected := Failure{}, Failure{First: true}, Failure{Expected: true}
+	retry := Failure{}
+	first := Failure{First: true}
+	expected := Failure{Expected: true}
 	rules{
 		"the publisher can report an outage":    {down(false), ready(true), unavailable, down(true), ready(false)},
 		"ten unclassified errors are an outage": {repeat(9, fails(1, retry)), down(false), fails(2, retry), down(true), ready(false)},

@@ -63,7 +63,8 @@ func (c Config) backoff(steps int) time.Duration {
 func Backoff(low, high time.Duration, steps int) time.Duration {
 	d := low
 	for ; steps > 0 && d < high; steps-- {
-		if d *= 2; d <= 0 { // overflow
+		d *= 2
+		if d <= 0 { // overflow
 			d = high
 		}
 	}

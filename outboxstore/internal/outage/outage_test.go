@@ -80,7 +80,9 @@ func TestBackoff(t *testing.T) {
 }
 
 func TestStateIsLimited(t *testing.T) {
-	now, b, th := time.Unix(1e9, 0), NewBreakers(testConfig), NewThrottle(testConfig)
+	now := time.Unix(1e9, 0)
+	b := NewBreakers(testConfig)
+	th := NewThrottle(testConfig)
 	th.topics["orders"] = &topicThrottle{first: gate{until: now.Add(time.Second)}}
 	for seq := range int64(maxRows + 1) {
 		th.Delay(order(maxRows+1+seq, 1), testWorkers, now)

@@ -84,14 +84,16 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 		t = &topicThrottle{}
 		th.topics[row.Topic] = t
 	}
-	t.failures, t.last, t.cost = t.failures+1, now, now.Sub(started)
+	t.failures = t.failures + 1
+	t.last = now
+	t.cost = now.Sub(started)
 
 	_, seen := th.failed[row.Seq]
 	failed, known := th.history(row)
 	if !known {
 		delete(th.healthy, row.Topic)
 	}
-	expected := known || t.failures > Probes && (now.Sub(t.mixed) < healthyFor || th.anyHealthy(now))
+	expected := known || (t.failures > Probes && (now.Sub(t.mixed) < healthyFor || th.anyHealthy(now)))
 	switch {
 	case expected && failed:
 		t.retry.recordFailure(started, now, th.successes, maxBackoff)
@@ -194,9 +196,12 @@ func (g *gate) recordFailure(started, now time.Time, published int64, maxBackoff
 		return
 	}
 	if started.Sub(g.last) > minBackoff { // occasional failures need no throttling
-		g.fails, g.spent = 0, 0
+		g.fails = 0
+		g.spent = 0
 	}
-	g.fails, g.spent, g.last = g.fails+1, g.spent+now.Sub(started), now
+	g.fails = g.fails + 1
+	g.spent = g.spent + now.Sub(started)
+	g.last = now
 	if g.fails < Probes {
 		return
 	}
@@ -206,7 +211,10 @@ func (g *gate) recordFailure(started, now time.Time, published int64, maxBackoff
 	// Delay the rows for at least as long as the failed calls took, up to maxBackoff. Slow failures
 	// then leave the workers time for other rows.
 	g.until = now.Add(max(Backoff(minBackoff, maxBackoff, g.closings), min(g.spent, maxBackoff)))
-	g.fails, g.spent, g.closings, g.published = 0, 0, g.closings+1, published
+	g.fails = 0
+	g.spent = 0
+	g.closings = g.closings + 1
+	g.published = published
 }
 
 func (g *gate) closed(now time.Time) bool { return now.Before(g.until) }

@@ -7,8 +7,10 @@ import (
 
 func TestThrottle(t *testing.T) {
 	const quick = 40 * time.Millisecond
-	mail, rejected := Row{Seq: 1000, Topic: "mail", Attempt: 1}, Row{Seq: 1001, Topic: "orders", Attempt: 2, Rejections: 1}
-	unexplained, explained := Failure{First: true}, Failure{First: true, Expected: true}
+	mail := Row{Seq: 1000, Topic: "mail", Attempt: 1}
+	rejected := Row{Seq: 1001, Topic: "orders", Attempt: 2, Rejections: 1}
+	unexplained := Failure{First: true}
+	explained := Failure{First: true, Expected: true}
 	mayDelay := func(want bool) step { return func(s *scenario) { s.Equal(want, s.throttle.MayDelay("orders")) } }
 	rules{
 		"failures without any success are unexplained":  {newRowsFail(30, quick), failsAs(order(1, 1), unexplained), failsAs(order(1, 2), Failure{}), passes(order(2, 1))},

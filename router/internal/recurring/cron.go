@@ -84,7 +84,7 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 	}
 	for i, word := range words {
 		words[i] = fullName.ReplaceAllStringFunc(word, func(name string) string { return name[:3] })
-		if len(words) > 1 && (i != month && monthName.MatchString(word) || i != weekday && weekdayName.MatchString(word)) {
+		if len(words) > 1 && ((i != month && monthName.MatchString(word)) || (i != weekday && weekdayName.MatchString(word))) {
 			return nil, fieldError(i, word)
 		}
 	}
@@ -136,7 +136,9 @@ func validTerm(field int, term string) bool {
 		n, _ := strconv.Atoi(text) // an overflow returns the largest int
 		return n
 	}
-	from, to, step := number(parts[1], f.min), number(parts[2], f.max), number(parts[3], 1)
+	from := number(parts[1], f.min)
+	to := number(parts[2], f.max)
+	step := number(parts[3], 1)
 	return f.min <= from && from <= to && to <= f.max && 1 <= step && step <= f.max-f.min+1
 }
 

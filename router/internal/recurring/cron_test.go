@@ -99,12 +99,15 @@ func randomField(r *rand.Rand, low, high int) (text string, values map[int]bool)
 	terms := make([]string, 1+r.IntN(3))
 	for i := range terms {
 		from := low + r.IntN(1+r.IntN(high-low+1)) // clocks change in the early hours
-		to, step := from+r.IntN(high-from+1), 1+r.IntN(3)
+		to := from + r.IntN(high-from+1)
+		step := 1 + r.IntN(3)
 		switch r.IntN(3) {
 		case 0:
-			terms[i], to = fmt.Sprint(from), from
+			terms[i] = fmt.Sprint(from)
+			to = from
 		case 1:
-			terms[i], step = fmt.Sprintf("%d-%d", from, to), 1
+			terms[i] = fmt.Sprintf("%d-%d", from, to)
+			step = 1
 		default:
 			terms[i] = fmt.Sprintf("%d-%d/%d", from, to, step)
 		}
@@ -115,7 +118,8 @@ func randomField(r *rand.Rand, low, high int) (text string, values map[int]bool)
 
 // The reference visits every minute around a clock change, as a cron daemon does.
 func TestF4_NextMatchesBruteForce(t *testing.T) {
-	r, compared := rand.New(rand.NewPCG(44, 3)), 0
+	r := rand.New(rand.NewPCG(44, 3))
+	compared := 0
 	var zones []*time.Location
 	for _, name := range []string{"UTC", "Europe/Berlin", "America/New_York", "America/Santiago", "America/Havana", "Australia/Lord_Howe"} {
 		zones = append(zones, zone(t, name))
@@ -131,8 +135,8 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 			if !values[0][wall.Minute()] || !values[1][wall.Hour()] || !values[3][int(wall.Month())] {
 				return false
 			}
-			day, weekday := values[2][wall.Day()], values[4][int(wall.Weekday())] || wall.Weekday() == 0 && values[4][7]
-			return day && weekday || !star(2) && !star(4) && (day || weekday)
+			day, weekday := values[2][wall.Day()], values[4][int(wall.Weekday())] || (wall.Weekday() == 0 && values[4][7])
+			return (day && weekday) || (!star(2) && !star(4) && (day || weekday))
 		}
 		location := zones[r.IntN(len(zones))]
 		wall := func(t time.Time) time.Time {
@@ -143,9 +147,11 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 		if _, change := around.In(location).ZoneBounds(); !change.IsZero() {
 			around = change.UTC()
 		}
-		from, until := around.Add(-26*time.Hour), around.Add(26*time.Hour)
+		from := around.Add(-26 * time.Hour)
+		until := around.Add(26 * time.Hour)
 
-		want, reached := []time.Time{}, wall(from)
+		want := []time.Time{}
+		reached := wall(from)
 		for at := from.Add(time.Minute); !at.After(until); at = at.Add(time.Minute) {
 			fires := false
 			for now := wall(at); reached.Before(now); {

@@ -81,10 +81,12 @@ func (s *Schedule) isAlias(d definition) bool {
 // follow starts the schedule as the successor of previous, at the time now. A changed expression
 // applies from then on, but a restart must not drop a recent tick that both expressions have.
 func (s *Schedule) follow(previous definition, now time.Time) {
-	if s.own.since = previous.since; s.hasTicksOf(previous) {
+	s.own.since = previous.since
+	if s.hasTicksOf(previous) {
 		return
 	}
-	s.own.since, s.carried = now, nil
+	s.own.since = now
+	s.carried = nil
 	logChanged.Log(s.Logger, watermill.LogFields{"previous": previous.cron, "since": now.Format(time.RFC3339)})
 	old := s.cronOf(previous)
 	for _, tick := range s.Cron.last(int(grace/time.Second), latest(previous.since, now.Add(-grace)), now) {

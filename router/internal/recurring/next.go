@@ -57,7 +57,8 @@ func (c *Cron) nextWall(from, until time.Time) (wall time.Time, found bool) {
 		case !has(month, int(t.Month())):
 			t = time.Date(t.Year(), t.Month()+1, 1, 0, 0, 0, 0, time.UTC)
 		case !t.Before(dayEnd):
-			if dayEnd = time.Date(t.Year(), t.Month(), t.Day()+1, 0, 0, 0, 0, time.UTC); !c.matchesDay(t) {
+			dayEnd = time.Date(t.Year(), t.Month(), t.Day()+1, 0, 0, 0, 0, time.UTC)
+			if !c.matchesDay(t) {
 				t = dayEnd
 			}
 		case !has(hour, t.Hour()):
@@ -90,7 +91,8 @@ func (c *Cron) last(n int, after, until time.Time) (ticks []time.Time) {
 		for t := c.Next(from); !t.IsZero() && !t.After(until); t = c.Next(t) {
 			found = append(found, t)
 		}
-		ticks, until = slices.Concat(found, ticks), from
+		ticks = slices.Concat(found, ticks)
+		until = from
 	}
 	return ticks[max(0, len(ticks)-n):]
 }

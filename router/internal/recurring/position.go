@@ -95,7 +95,8 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 // start stores the service's progress, and returns it with the store's clock. The progress continues
 // from the schedule's aliases, or else from the time when the service had no name.
 func (s *Schedule) start(ctx context.Context, now, aliased time.Time) (_, done time.Time, err error) {
-	if done = aliased; done.IsZero() && s.Service != "" {
+	done = aliased
+	if done.IsZero() && s.Service != "" {
 		if _, done, err = s.Store.progress(ctx, s.Name); err != nil {
 			return now, done, err
 		}
@@ -122,7 +123,7 @@ func (s *Schedule) define(ctx context.Context, stored []definition, p position) 
 		for i, d := range stored {
 			unnamed := p.done.IsZero() && len(p.names) == 1 && !s.NewService && d.name == s.Name // see start
 			if (unnamed || slices.Contains(p.names, d.name)) &&
-				(previous == nil || d.since.After(previous.since) || i == own && d.since.Equal(previous.since)) {
+				(previous == nil || d.since.After(previous.since) || (i == own && d.since.Equal(previous.since))) {
 				previous = &stored[i]
 			}
 		}

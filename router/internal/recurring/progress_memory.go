@@ -60,7 +60,10 @@ type memoryStore struct {
 }
 
 func (m memoryStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
-	err = m.locked(ctx, func() { now, done = m.clock().UTC(), m.done[name] })
+	err = m.locked(ctx, func() {
+		now = m.clock().UTC()
+		done = m.done[name]
+	})
 	return now, done, err
 }
 

@@ -74,7 +74,8 @@ func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message
 	id[6], id[8] = id[6]&0x0f|0x80, id[8]&0x3f|0x80
 	msg := message.NewMessageWithContext(ctx, fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16]), slices.Clone(s.Payload))
 	maps.Copy(msg.Metadata, s.Metadata)
-	msg.Metadata[MetadataSchedule], msg.Metadata[MetadataTick] = s.Name, instant
+	msg.Metadata[MetadataSchedule] = s.Name
+	msg.Metadata[MetadataTick] = instant
 	return msg
 }
 
@@ -90,7 +91,8 @@ func (s *Schedule) Run(ctx context.Context) {
 				logRecovered.Log(s.Logger, nil)
 			}
 			wasAhead := ahead
-			if ahead = done.Sub(now) > grace; ahead && !wasAhead {
+			ahead = done.Sub(now) > grace
+			if ahead && !wasAhead {
 				logAhead.Log(s.Logger, watermill.LogFields{"done_until": done.Format(time.RFC3339)})
 			}
 			backoff = 0
@@ -98,7 +100,8 @@ func (s *Schedule) Run(ctx context.Context) {
 			continue
 		}
 		wasUnsupported := unsupported && backoff > 0
-		switch unsupported = errors.Is(err, errors.ErrUnsupported); {
+		unsupported = errors.Is(err, errors.ErrUnsupported)
+		switch {
 		case ctx.Err() != nil:
 		case unsupported && !wasUnsupported:
 			logUnavailable.Log(s.Logger, err, nil)
@@ -126,7 +129,9 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	p, err := s.read(ctx)
-	if now, done = p.now, p.done; err != nil {
+	now = p.now
+	done = p.done
+	if err != nil {
 		return now, done, err
 	}
 	read := time.Now()
@@ -140,7 +145,8 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 		}
 		return now.Add(time.Since(read)), done, err
 	}
-	first, last := ticks[0], ticks[len(ticks)-1]
+	first := ticks[0]
+	last := ticks[len(ticks)-1]
 	advanced, err := s.Store.advance(ctx, p.names, first, last, func(ctx context.Context) error {
 		var messages []*message.Message
 		for _, tick := range ticks {

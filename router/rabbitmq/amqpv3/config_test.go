@@ -24,7 +24,8 @@ func TestA14_EveryFieldIsCarried(t *testing.T) {
 	var cfg v3.Config
 	fill(t, "", reflect.ValueOf(&cfg).Elem(), new(int))
 	converted := Config(cfg)
-	carried, back := map[string]any{}, map[string]any{}
+	carried := map[string]any{}
+	back := map[string]any{}
 	given := leaves("", reflect.ValueOf(cfg), map[string]any{})
 	require.Equal(t, given, leaves("", reflect.ValueOf(converted), carried), "v3's fields, and v2's")
 	require.Equal(t, given, leaves("", reflect.ValueOf(original(converted)), back), "on the way back")
@@ -119,12 +120,14 @@ type recorder struct {
 }
 
 func (r *recorder) BuildTopology(_ *amqp.Channel, params v3.BuildTopologyParams, cfg v3.Config, _ watermill.LoggerAdapter) error {
-	r.params, r.configs = params, append(r.configs, cfg)
+	r.params = params
+	r.configs = append(r.configs, cfg)
 	return nil
 }
 
 func (r *recorder) ExchangeDeclare(_ *amqp.Channel, exchange string, cfg v3.Config) error {
-	r.exchange, r.configs = exchange, append(r.configs, cfg)
+	r.exchange = exchange
+	r.configs = append(r.configs, cfg)
 	return nil
 }
 
@@ -133,7 +136,8 @@ func (r *recorder) ExchangeDeclare(_ *amqp.Channel, exchange string, cfg v3.Conf
 func TestA14_TopologyBuilderOfV3(t *testing.T) {
 	own := &recorder{}
 	cfg := v3.NewDurableTopicConfig("amqp://localhost", "exchange", "queue")
-	cfg.TopologyBuilder, cfg.Marshaler = own, v3.CorrelatingMarshaler{}
+	cfg.TopologyBuilder = own
+	cfg.Marshaler = v3.CorrelatingMarshaler{}
 	converted := Config(cfg)
 	converted.Queue.Arguments = amqp.Table{"x-queue-type": "quorum"}
 	converted.Connection.Reconnect = &v2.ReconnectConfig{BackoffMaxInterval: time.Minute}

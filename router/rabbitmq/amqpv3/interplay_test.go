@@ -145,7 +145,8 @@ func TestA13_A14_BesideWatermillAMQPv3(t *testing.T) {
 
 // A13: topics that share a queue are each bound with their own routing key. The queue name is not used as a routing key.
 func TestA13_SeveralTopicsHaveOneQueue(t *testing.T) {
-	url, name := servicetest.AMQPURL(t), "v3_"+strings.ToLower(watermill.NewULID())
+	url := servicetest.AMQPURL(t)
+	name := "v3_" + strings.ToLower(watermill.NewULID())
 	_, ours := sides(t, v3.NewDurableTopicConfig(url, name, name))
 	remove(t, url, []string{name}, []string{name})
 	require.NoError(t, ours.SubscribeInitialize("orders.*"))
@@ -163,7 +164,8 @@ func TestA13_SeveralTopicsHaveOneQueue(t *testing.T) {
 // A4: v3.IsMessageRedelivered works for deliveries of package rabbitmq. A redelivery flag set by the producer is
 // ignored, and the flag is not republished.
 func TestA4_MarkOfARedelivery(t *testing.T) {
-	url, topic := servicetest.AMQPURL(t), "v3_"+strings.ToLower(watermill.NewULID())
+	url := servicetest.AMQPURL(t)
+	topic := "v3_" + strings.ToLower(watermill.NewULID())
 	theirs, ours := sides(t, v3.NewDurableQueueConfig(url))
 	remove(t, url, []string{topic}, nil)
 	in, err := ours.Subscribe(t.Context(), topic)

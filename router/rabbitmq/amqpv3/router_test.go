@@ -33,7 +33,8 @@ func (l lookedInto) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 
 // A4: the router looks up only the messages that the v3 subscriber marks as redelivered.
 func TestA4_SubscriberOfV3OnTheRouter(t *testing.T) {
-	url, topic := servicetest.AMQPURL(t), "v3_"+strings.ToLower(watermill.NewULID())
+	url := servicetest.AMQPURL(t)
+	topic := "v3_" + strings.ToLower(watermill.NewULID())
 	cfg := v3.NewDurableQueueConfig(url)
 	theirs, ours := sides(t, cfg)
 	remove(t, url, []string{topic}, nil)

@@ -28,7 +28,8 @@ func newTopology(cfg v3.Config) topology {
 
 func (t topology) config(cfg v2.Config) v3.Config {
 	c := original(cfg)
-	c.Marshaler, c.TopologyBuilder = t.marshaler, t.builder
+	c.Marshaler = t.marshaler
+	c.TopologyBuilder = t.builder
 	return c
 }
 

@@ -20,7 +20,8 @@ import (
 // rare cases to a separate function.
 func TestDeliveryFitsItsStackReserve(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection shrinks stacks, which moves them too
-	batch, middlewares := router.SubscriberConfig{Batch: 100}, []message.HandlerMiddleware{middleware.CorrelationID}
+	batch := router.SubscriberConfig{Batch: 100}
+	middlewares := []message.HandlerMiddleware{middleware.CorrelationID}
 	for name, with := range map[string]settings{
 		"pgx/plain":                   {driver: fixture.PgxNative},
 		"pgx/batch":                   {driver: fixture.PgxNative, subscriber: batch},

@@ -25,7 +25,8 @@ func BenchmarkAmbient(b *testing.B) {
 	for _, driver := range allDrivers {
 		b.Run(driver, func(b *testing.B) {
 			// Each side has its own pool, because Ambient affects all transactions on its pool.
-			direct, routed := newSide(b, driver, false), newSide(b, driver, true)
+			direct := newSide(b, driver, false)
+			routed := newSide(b, driver, true)
 			b.Run("handler", func(b *testing.B) { compare(b, direct.handle, routed.handle) })
 			b.Run("outside", func(b *testing.B) { compare(b, direct.outside, routed.outside) })
 			b.Run("outside read", func(b *testing.B) { compare(b, direct.read, routed.read) })
@@ -52,7 +53,8 @@ type side struct {
 
 func newSide(b *testing.B, driver string, ambient bool) side {
 	f := newFixture(b, driver, 2)
-	write, read := f.bind(`INSERT INTO charges (order_id) VALUES (?)`), `SELECT order_id FROM charges LIMIT 1`
+	write := f.bind(`INSERT INTO charges (order_id) VALUES (?)`)
+	read := `SELECT order_id FROM charges LIMIT 1`
 	var use func(ctx context.Context, inHandler, writes bool) error
 	if f.native != nil {
 		if !ambient { // without Guard
@@ -61,10 +63,12 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 			pool, err := pgxpool.NewWithConfig(b.Context(), cfg)
 			require.NoError(b, err)
 			b.Cleanup(pool.Close)
-			f.native, f.work = pool, uow.New(pgxuow.Pool(pool), f.admin.Dialect)
+			f.work = uow.New(pgxuow.Pool(pool), f.admin.Dialect)
+			f.native = pool
 		}
 		var db pgxDBTX = f.native
-		if write = `INSERT INTO charges (order_id) VALUES ($1)`; ambient {
+		write = `INSERT INTO charges (order_id) VALUES ($1)`
+		if ambient {
 			db = pgxuow.Ambient(f.work)
 		}
 		use = func(ctx context.Context, inHandler, writes bool) (err error) {
@@ -125,7 +129,8 @@ func compare(b *testing.B, direct, routed func(context.Context) error) {
 	for b.Loop() {
 		var took [2]time.Duration
 		for turn := range 2 * turns {
-			call, start := [2]func(context.Context) error{direct, routed}[turn%2], time.Now()
+			call := [2]func(context.Context) error{direct, routed}[turn%2]
+			start := time.Now()
 			for range callsPerTurn {
 				if err := call(b.Context()); err != nil {
 					b.Fatal(err)
@@ -133,7 +138,8 @@ func compare(b *testing.B, direct, routed func(context.Context) error) {
 			}
 			took[turn%2] += time.Since(start)
 		}
-		ratios, total = append(ratios, float64(took[0])/float64(took[1])), total+took[0]
+		ratios = append(ratios, float64(took[0])/float64(took[1]))
+		total = total + took[0]
 	}
 	slices.Sort(ratios)
 	b.ReportMetric(ratios[0], "min-ratio")

@@ -43,7 +43,9 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 			conn := must(db.Conn(t.Context()))
 			inUnit := func() error {
 				return f.work.Do(t.Context(), func(ctx context.Context) error {
-					_, _ = call(ctx, conn), call(ctx, conn) // a refusal fails the unit of work
+					// a refusal fails the unit of work
+					_ = call(ctx, conn)
+					_ = call(ctx, conn)
 					return nil
 				})
 			}
@@ -68,7 +70,8 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 
 func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 	onDrivers(t, postgresSQL, func(t *testing.T, f *fixture) {
-		db, backend := f.sql(t), 0
+		db := f.sql(t)
+		backend := 0
 		use := func(end func(*sql.Conn)) func(context.Context) error {
 			return func(ctx context.Context) error {
 				conn := must(db.Conn(ctx))
@@ -118,7 +121,8 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 	onDrivers(t, []string{"pgx"}, func(t *testing.T, f *fixture) {
 		const limit, blocked = 2, `pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`
-		limited, queue := f.sql(t), fake.NewQueue(1, 1)
+		limited := f.sql(t)
+		queue := fake.NewQueue(1, 1)
 		db := fromSQL(limited)
 		require.NoError(t, db.exec(t.Context(), insert("a")))
 		limited.SetMaxOpenConns(limit)

@@ -74,12 +74,15 @@ func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 	for _, mode := range []string{"plain", "output", "batch handler"} {
 		t.Run(mode, func(t *testing.T) {
 			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-				db, queue, store := f.open(t), fake.NewQueue(1, 8), inboxstore.New(f.work)
+				db := f.open(t)
+				queue := fake.NewQueue(1, 8)
+				store := inboxstore.New(f.work)
 				spoilers := f.spoilers(t, db)
 				ids := slices.Sorted(maps.Keys(spoilers))
 				var fails atomic.Bool
 				handler := func(msg *message.Message) (produced []*message.Message, err error) {
-					if spoilers[msg.UUID](msg.Context()); fails.Load() {
+					spoilers[msg.UUID](msg.Context())
+					if fails.Load() {
 						return nil, errInjected
 					}
 					if mode == "output" {
@@ -126,7 +129,9 @@ func TestB14_DriverErrorsOfAnUnusableTransactionRunNoHook(t *testing.T) {
 	for _, driver := range allDrivers[1:] {
 		t.Run(driver, func(t *testing.T) {
 			t.Parallel()
-			f, queue, sleep := newFixture(t, driver, 8), fake.NewQueue(2, 2), "SELECT pg_sleep(0.3)"
+			f := newFixture(t, driver, 8)
+			queue := fake.NewQueue(2, 2)
+			sleep := "SELECT pg_sleep(0.3)"
 			if driver == "mariadb" {
 				sleep = "SELECT SLEEP(0.3)"
 			}
@@ -166,7 +171,8 @@ func driverTx(ctx context.Context) database {
 
 func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
 	onDrivers(t, []string{"postgres", "pgx", "pgxpool"}, func(t *testing.T, f *fixture) {
-		db, queue := f.open(t), fake.NewQueue(1, 2)
+		db := f.open(t)
+		queue := fake.NewQueue(1, 2)
 		queue.Send("deferred constraint", "invalid output")
 		log := f.serve(t, func(r *router.Router) {
 			subscriber := router.Configure(queue, router.SubscriberConfig{OnDead: db.refund})
@@ -187,7 +193,8 @@ func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
 // The handler tolerates a failed statement, and returns the error of its next call.
 func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
 	onDrivers(t, postgresDrivers, func(t *testing.T, f *fixture) {
-		db, queue := f.open(t), fake.NewQueue(1, 8)
+		db := f.open(t)
+		queue := fake.NewQueue(1, 8)
 		queue.Send("statement", "publish", "nested", "permanent", "quoted", "own error")
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{OnDead: db.refund}), func(msg *message.Message) error {
@@ -217,7 +224,8 @@ func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
 // The driver closes the connection of a canceled statement, so the rollback fails as in an outage.
 func TestB6_B14_StatementTimeoutIsOneFailure(t *testing.T) {
 	onDrivers(t, postgresDrivers, func(t *testing.T, f *fixture) {
-		db, queue := f.open(t), fake.NewQueue(1, 8)
+		db := f.open(t)
+		queue := fake.NewQueue(1, 8)
 		var runs atomic.Int32
 		slow := func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
@@ -227,7 +235,8 @@ func TestB6_B14_StatementTimeoutIsOneFailure(t *testing.T) {
 		queue.Send("nested", "plain")
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{OnDead: db.refund}), func(msg *message.Message) error {
-				if runs.Add(1); msg.UUID == "nested" {
+				runs.Add(1)
+				if msg.UUID == "nested" {
 					return f.work.Do(msg.Context(), slow)
 				}
 				return slow(msg.Context())

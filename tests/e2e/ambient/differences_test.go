@@ -61,7 +61,8 @@ func newStage(t *testing.T, driver, mode string) stage {
 		opts = append(opts, uow.DryRun())
 	}
 	if s.native == nil {
-		if s.std = s.pool; mode != "pool" {
+		s.std = s.pool
+		if mode != "pool" {
 			s.std = s.sql(t, opts...)
 		}
 		s.database = fromDB(s.std)
@@ -75,7 +76,8 @@ func newStage(t *testing.T, driver, mode string) stage {
 	s.work, s.pgx, s.database = uow.New(pgxuow.Pool(pool), dialect.Postgres), pool, fromPgx(pool)
 	if mode != "pool" {
 		db := pgxuow.Ambient(s.work, opts...)
-		s.pgx, s.database = db, fromPgx(db)
+		s.database = fromPgx(db)
+		s.pgx = db
 	}
 	return s
 }
@@ -84,7 +86,9 @@ func newStage(t *testing.T, driver, mode string) stage {
 func (s *stage) around(p *pattern, done chan<- error) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			if s.site, s.after = "", func() {}; p.before != nil {
+			s.site = ""
+			s.after = func() {}
+			if p.before != nil {
 				p.before(msg.Context(), s)
 			}
 			_, err := next(msg)
@@ -121,7 +125,8 @@ func TestA29_DryRunHasThePoolsResultsAndLogsTheDifferences(t *testing.T) {
 
 func runPatterns(t *testing.T, s stage, mode string, table []pattern) {
 	var p pattern
-	queue, done := fake.NewQueue(1, 1), make(chan error, 1)
+	queue := fake.NewQueue(1, 1)
+	done := make(chan error, 1)
 	log := s.serve(t, func(r *router.Router) {
 		once := router.Configure(queue, router.SubscriberConfig{Retry: router.Retry{Tries: 1, MaxAttempts: 1, Pauses: []time.Duration{}}})
 		r.AddConsumerHandler("billing", "orders", once, func(msg *message.Message) error { return p.run(msg.Context(), &s) }).AddMiddleware(s.around(&p, done))
@@ -179,7 +184,8 @@ func TestA29_DryRunFailsOnSQLite(t *testing.T) {
 
 func TestA29_DryRunLogsInSharedTransactions(t *testing.T) {
 	onDrivers(t, []string{"pgxpool"}, func(t *testing.T, f *fixture) {
-		db, queue := f.open(t, uow.DryRun()), fake.NewQueue(4, 8)
+		db := f.open(t, uow.DryRun())
+		queue := fake.NewQueue(4, 8)
 		queue.Send(orders(8)...)
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: 4}), func(msg *message.Message) error {

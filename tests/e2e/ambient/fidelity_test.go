@@ -34,7 +34,8 @@ func describe(rows *sql.Rows, err error) (all []string) {
 			all = append(all, fmt.Sprintf("%+v %v", *column, column.ScanType()))
 		}
 		for rows.Next() {
-			values, targets := make([]any, len(types)), make([]any, len(types))
+			values := make([]any, len(types))
+			targets := make([]any, len(types))
 			for i := range values {
 				targets[i] = &values[i]
 			}
@@ -111,7 +112,8 @@ func TestA29_PreparedStatementsFollowEachCall(t *testing.T) {
 	for _, driver := range sqlDrivers {
 		t.Run(driver, func(t *testing.T) {
 			f := newFixture(t, driver, 1)
-			db, query := f.sql(t), f.bind(`INSERT INTO charges (order_id) VALUES (?)`)
+			db := f.sql(t)
+			query := f.bind(`INSERT INTO charges (order_id) VALUES (?)`)
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 			atStartup, err := db.Prepare(query)
@@ -228,7 +230,8 @@ func (r socketRecorder) DialTimeout(network, address string, timeout time.Durati
 
 func TestA29_StaleConnectionsAreReplaced(t *testing.T) {
 	t.Parallel()
-	f, sockets := &fixture{driver: "postgres", admin: databases.Borrow(t, "postgres")}, make(socketRecorder, 100)
+	f := &fixture{driver: "postgres", admin: databases.Borrow(t, "postgres")}
+	sockets := make(socketRecorder, 100)
 	connector, err := pq.NewConnector(f.admin.DSN)
 	require.NoError(t, err)
 	connector.Dialer(sockets)
@@ -240,7 +243,8 @@ func TestA29_StaleConnectionsAreReplaced(t *testing.T) {
 	for range 8 {
 		conn, err := f.pool.Conn(t.Context())
 		require.NoError(t, err)
-		conns, sessions = append(conns, conn), append(sessions, 0)
+		conns = append(conns, conn)
+		sessions = append(sessions, 0)
 		require.NoError(t, conn.QueryRowContext(t.Context(), `SELECT pg_backend_pid()`).Scan(&sessions[len(sessions)-1]))
 	}
 	for _, conn := range conns {
@@ -282,7 +286,8 @@ func TestA29_CancellationOutsideIsThatOfThePool(t *testing.T) {
 // GORM's Transaction followed by Join is the way to publish outside a handler, and must also work inside.
 func TestA29_JoinAcceptsItsTransactions(t *testing.T) {
 	onDrivers(t, sqlDrivers, func(t *testing.T, f *fixture) {
-		db, outbox := f.sql(t), outboxstore.New(f.work)
+		db := f.sql(t)
+		outbox := outboxstore.New(f.work)
 		place := func(ctx context.Context, order string, end func(*sql.Tx) error) error {
 			tx, err := db.BeginTx(ctx, nil)
 			require.NoError(t, err)

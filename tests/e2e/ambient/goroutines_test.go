@@ -19,7 +19,9 @@ import (
 func TestA29_GoroutinesTakeTurns(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
 		const goroutines, rounds = 6, 5
-		db, outbox, callbacks := f.open(t), outboxstore.New(f.work), 0
+		db := f.open(t)
+		outbox := outboxstore.New(f.work)
+		callbacks := 0
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			var running sync.WaitGroup
 			for g := range goroutines {
@@ -52,7 +54,8 @@ func TestA29_GoroutinesTakeTurns(t *testing.T) {
 // Row locks do not keep transactions apart that share a connection.
 func TestA29_ConcurrentTransactionsLoseNoUpdate(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		db, query := f.open(t), selectCharges
+		db := f.open(t)
+		query := selectCharges
 		if f.driver != "sqlite" {
 			query += " FOR UPDATE"
 		}

@@ -79,7 +79,8 @@ func TestA29_HandlersChargeOnce(t *testing.T) {
 	for mode, batch := range map[string]int{"separate": 0, "shared": 8} {
 		t.Run(mode, func(t *testing.T) {
 			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-				queue, ids := fake.NewQueue(8, 100), orders(20)
+				queue := fake.NewQueue(8, 100)
+				ids := orders(20)
 				queue.Send(append(ids, ids...)...)
 				log := f.serve(t, func(r *router.Router) {
 					r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: batch}), failing(f.open(t).save))
@@ -98,7 +99,9 @@ func TestA29_JoinedHandlerChargesOnce(t *testing.T) {
 	for _, subscriberOn := range []string{"pool", "ambient"} {
 		t.Run(subscriberOn, func(t *testing.T) {
 			f := newFixture(t, "postgres", 8)
-			db, ids, topic := f.sql(t), orders(6), "orders_"+watermill.NewShortUUID()
+			db := f.sql(t)
+			ids := orders(6)
+			topic := "orders_" + watermill.NewShortUUID()
 			on := f.pool
 			if subscriberOn == "ambient" {
 				on = db
@@ -141,7 +144,8 @@ func TestA29_JoinedHandlerChargesOnce(t *testing.T) {
 
 func TestA29_LeasedHandlerUsesThePool(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		db, queue := f.open(t), fake.NewQueue(1, 1)
+		db := f.open(t)
+		queue := fake.NewQueue(1, 1)
 		queue.Send("order")
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
@@ -165,14 +169,16 @@ func TestA29_MisuseEndsInADeadMessage(t *testing.T) {
 	for mode, batch := range map[string]int{"separate": 0, "shared": 8} {
 		t.Run(mode, func(t *testing.T) {
 			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-				db, queue := f.open(t), fake.NewQueue(4, 4)
+				db := f.open(t)
+				queue := fake.NewQueue(4, 4)
 				queue.Send("lost", "open", "undone", "correct")
 				site := nextLine()
 				lose := func() error { return db.save(context.Background(), "lost") }
 				log := f.serve(t, func(r *router.Router) {
 					subscriber := router.Configure(queue, router.SubscriberConfig{Batch: batch})
 					r.AddHandler("billing", "orders", subscriber, "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
-						ctx, output := msg.Context(), message.Messages{message.NewMessage(msg.UUID, nil)}
+						ctx := msg.Context()
+						output := message.Messages{message.NewMessage(msg.UUID, nil)}
 						tx, err := db.begin(ctx)
 						if err != nil {
 							return nil, err
@@ -204,7 +210,8 @@ func TestA29_MisuseEndsInADeadMessage(t *testing.T) {
 
 func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 	onDrivers(t, []string{"postgres", "mariadb"}, func(t *testing.T, f *fixture) {
-		queue, lost := fake.NewQueue(1, 3), context.Background()
+		queue := fake.NewQueue(1, 3)
+		lost := context.Background()
 		var sites [3]string
 		var once sync.Once
 		var db database
@@ -242,7 +249,9 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 
 func TestA29_BatchHandlerChargesOnce(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		queue, ids, handle := fake.NewQueue(8, 100), orders(12), failing(f.open(t).save)
+		queue := fake.NewQueue(8, 100)
+		ids := orders(12)
+		handle := failing(f.open(t).save)
 		queue.Send(append(ids, ids...)...)
 		log := f.serve(t, func(r *router.Router) {
 			r.AddBatchHandler("billing", "orders", queue, router.BatchConfig{MaxMessages: 4}, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
@@ -280,7 +289,8 @@ func TestA26_A29_StricterLevelOfBeginIsRejected(t *testing.T) {
 		}
 		for _, level := range []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelSerializable} {
 			t.Run(level.String(), func(t *testing.T) {
-				queue, result := fake.NewQueue(1, 1), make(chan error, 1)
+				queue := fake.NewQueue(1, 1)
+				result := make(chan error, 1)
 				queue.Send(level.String())
 				f.serve(t, func(r *router.Router) {
 					r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Isolation: level}), func(msg *message.Message) error {

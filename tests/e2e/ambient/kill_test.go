@@ -43,7 +43,8 @@ func TestA29_RepositoriesAreExactUnderKills(t *testing.T) {
 			f := &fixture{admin: databases.Borrow(t, strings.Fields(service)[1])}
 			start := func(writes int) (*exec.Cmd, *bufio.Reader) {
 				child := exec.CommandContext(t.Context(), os.Args[0])
-				child.Env, child.Stderr = append(os.Environ(), fmt.Sprint(childVariable, "=", service, " ", writes, " ", f.admin.DSN)), os.Stderr
+				child.Env = append(os.Environ(), fmt.Sprint(childVariable, "=", service, " ", writes, " ", f.admin.DSN))
+				child.Stderr = os.Stderr
 				out, err := child.StdoutPipe()
 				require.NoError(t, err)
 				require.NoError(t, child.Start())
@@ -73,7 +74,8 @@ func runChild() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	queue, ids := fake.NewQueue(4, 2*killedOrders), orders(killedOrders)
+	queue := fake.NewQueue(4, 2*killedOrders)
+	ids := orders(killedOrders)
 	queue.Send(append(ids, ids...)...)
 	var writes atomic.Int64
 	r.AddConsumerHandler("billing", "orders", queue, failing(func(ctx context.Context, order string) error {

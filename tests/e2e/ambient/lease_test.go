@@ -50,7 +50,8 @@ func onFullPools(t *testing.T, run func(*testing.T, *fixture, *inboxstore.Store)
 func TestA15_LeaseIsRenewedWhileThePoolIsFull(t *testing.T) {
 	onFullPools(t, func(t *testing.T, f *fixture, store *inboxstore.Store) {
 		var started atomic.Bool
-		finish, result := make(chan struct{}), make(chan error, 1)
+		finish := make(chan struct{})
+		result := make(chan error, 1)
 		handler := middleware.Leased(f.work, store, middleware.LeasedConfig{
 			Lease: func(*message.Message) time.Duration { return time.Second },
 			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }},

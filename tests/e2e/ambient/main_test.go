@@ -82,7 +82,8 @@ func newFixture(t testing.TB, driver string, connections int) *fixture {
 func openNative(t testing.TB, dsn string, connections int) *pgxpool.Pool {
 	cfg, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
-	cfg.MaxConns, cfg.PrepareConn = int32(connections), pgxuow.Guard()
+	cfg.PrepareConn = pgxuow.Guard()
+	cfg.MaxConns = int32(connections)
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
@@ -193,7 +194,8 @@ func fromPgx(db interface {
 				return database{}, err
 			}
 			inner := fromPgx(tx)
-			inner.commit, inner.rollback = tx.Commit, tx.Rollback
+			inner.commit = tx.Commit
+			inner.rollback = tx.Rollback
 			return inner, nil
 		},
 	}

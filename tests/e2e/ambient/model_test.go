@@ -71,7 +71,8 @@ func (p *program) charges() (orders []string) {
 func (p *program) write(owner *part, message bool, send func(order string) error) {
 	w := &write{owner: owner, order: fmt.Sprintf("%04d", len(p.writes)), message: message}
 	err := send(w.order)
-	if p.check(err); err == nil {
+	p.check(err)
+	if err == nil {
 		p.writes = append(p.writes, w)
 	}
 }
@@ -115,7 +116,8 @@ func (p *program) step(ctx context.Context, in *part) {
 		p.write(in, true, func(order string) error { return publish(ctx, p.outbox, order) })
 	case step == "begin":
 		tx, err := p.db.begin(ctx)
-		if p.check(err); err == nil {
+		p.check(err)
+		if err == nil {
 			p.open = append(p.open, p.newPart(in, tx))
 		}
 	case step == "write in" && len(p.open) > 0:
@@ -125,17 +127,20 @@ func (p *program) step(ctx context.Context, in *part) {
 		p.end(ctx, p.open[rapid.IntRange(0, len(p.open)-1).Draw(p.t, "transaction")])
 	case step == "query":
 		r, err := p.db.query(ctx, selectCharges)
-		if p.check(err); err == nil {
+		p.check(err)
+		if err == nil {
 			p.readers = append(p.readers, reader{r, p.charges()})
 		}
 	case step == "read" && len(p.readers) > 0:
 		p.read()
 	case step == "do" && (in == nil || in.parent == nil):
-		nested, fails := p.newPart(in, database{}), rapid.Bool().Draw(p.t, "fails")
+		nested := p.newPart(in, database{})
+		fails := rapid.Bool().Draw(p.t, "fails")
 		err := p.work.Do(ctx, func(ctx context.Context) error {
 			p.running = append(p.running, nested)
 			defer func() { p.running = p.running[:len(p.running)-1] }()
-			if p.run(ctx, nested); fails {
+			p.run(ctx, nested)
+			if fails {
 				return errInjected
 			}
 			return nil
@@ -153,7 +158,8 @@ func (p *program) end(ctx context.Context, tx *part) {
 	p.open = slices.DeleteFunc(p.open, func(other *part) bool { return other == tx })
 	if rapid.IntRange(0, 2).Draw(p.t, "commits") > 0 {
 		err := tx.tx.commit(ctx)
-		if p.check(err); err != nil {
+		p.check(err)
+		if err != nil {
 			p.undo(tx)
 		}
 		return
@@ -166,7 +172,8 @@ func (p *program) read() {
 	r := p.readers[0]
 	p.readers = p.readers[1:]
 	got, err := r.rest()
-	if p.check(err); !p.mayFail {
+	p.check(err)
+	if !p.mayFail {
 		require.Equal(p.t, r.want, got)
 	}
 }
@@ -175,7 +182,8 @@ func (p *program) read() {
 // not rolled back, or nothing. It succeeds unless a rollback covers other work.
 func TestA29_OverlappingTransactionsMatchModel(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		db, outbox := f.open(t), outboxstore.New(f.work)
+		db := f.open(t)
+		outbox := outboxstore.New(f.work)
 		rapid.Check(t, func(rt *rapid.T) {
 			require.NoError(rt, f.admin.Clear())
 			p := &program{t: rt, db: db, work: f.work, outbox: outbox}
@@ -185,7 +193,8 @@ func TestA29_OverlappingTransactionsMatchModel(t *testing.T) {
 				}
 				return nil
 			})
-			if p.check(err); err != nil {
+			p.check(err)
+			if err != nil {
 				p.writes = nil
 			}
 			require.Equal(rt, p.charges(), f.committed(rt))

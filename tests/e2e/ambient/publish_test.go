@@ -127,7 +127,8 @@ var publishings = []publishing{
 
 // captureDefaultLog collects the lines of log/slog. The test cannot run in parallel.
 func captureDefaultLog(t *testing.T) *bytes.Buffer {
-	out, previous := new(bytes.Buffer), log.Writer()
+	out := new(bytes.Buffer)
+	previous := log.Writer()
 	log.SetOutput(out)
 	t.Cleanup(func() { log.SetOutput(previous) })
 	return out
@@ -153,7 +154,8 @@ func TestA29_PublishWithoutTheContextIsLogged(t *testing.T) {
 }
 
 func runPublishings(t *testing.T, s stage, mode string) {
-	out, outbox := captureDefaultLog(t), outboxstore.New(s.work)
+	out := captureDefaultLog(t)
+	outbox := outboxstore.New(s.work)
 	p := publishers{work: s.work, outbox: outbox, plain: outbox.Publisher(), auto: outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})}
 	delivery, cancel := context.WithCancel(t.Context())
 	require.NoError(t, s.work.Do(delivery, func(ctx context.Context) error {
@@ -195,7 +197,10 @@ func TestA29_HandlerThatPublishesWithoutTheContext(t *testing.T) {
 	for kind, cfg := range map[string]router.SubscriberConfig{"separate": {}, "shared": {Batch: 4}, "leased": {Mode: router.Leased}, "batch": {}} {
 		for _, mode := range modes[1:] {
 			t.Run(kind+"/"+mode, func(t *testing.T) {
-				out, s, queue, ids := captureDefaultLog(t), newStage(t, "pgx", mode), fake.NewQueue(4, 4), orders(4)
+				out := captureDefaultLog(t)
+				s := newStage(t, "pgx", mode)
+				queue := fake.NewQueue(4, 4)
+				ids := orders(4)
 				s.pool.SetMaxOpenConns(4)
 				events := outboxstore.New(s.work).Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 				site := nextLine()
@@ -242,13 +247,16 @@ func TestA29_IdempotentHandlerLosesNoEventInADryRun(t *testing.T) {
 		for _, mode := range modes[1:] {
 			t.Run(kind+"/"+mode, func(t *testing.T) {
 				t.Parallel()
-				s, queue, ids := newStage(t, "pgx", mode), fake.NewQueue(4, 4), orders(4)
+				s := newStage(t, "pgx", mode)
+				queue := fake.NewQueue(4, 4)
+				ids := orders(4)
 				events := s.guidePublisher()
 				var failed sync.Map
 				queue.Send(ids...)
 				log := s.serve(t, func(r *router.Router) {
 					r.AddConsumerHandler("billing", "orders", router.Configure(queue, cfg), func(msg *message.Message) error {
-						ctx, charged := msg.Context(), false
+						ctx := msg.Context()
+						charged := false
 						err := s.std.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM charges WHERE order_id = $1)`, msg.UUID).Scan(&charged)
 						if err != nil || charged {
 							return err
@@ -273,7 +281,8 @@ func TestA29_DryRunPublishesFromGoroutines(t *testing.T) {
 	out := captureDefaultLog(t)
 	for _, driver := range []string{"postgres", "mariadb", "pgxpool"} {
 		t.Run(driver, func(t *testing.T) {
-			s, ids := newStage(t, driver, "dry run"), orders(16)
+			s := newStage(t, driver, "dry run")
+			ids := orders(16)
 			events := s.guidePublisher()
 			var all sync.WaitGroup
 			published := make(chan struct{}, len(ids))
@@ -303,7 +312,8 @@ func TestA29_DryRunPublishesFromGoroutines(t *testing.T) {
 
 func TestA29_InboxPublisherWithOwnLogsALostContext(t *testing.T) {
 	onDrivers(t, []string{"postgres"}, func(t *testing.T, f *fixture) {
-		events, queue := must(inboxstore.NewPublisher(inboxstore.New(f.work), inboxstore.PublisherConfig{Own: true})), fake.NewQueue(1, 1)
+		events := must(inboxstore.NewPublisher(inboxstore.New(f.work), inboxstore.PublisherConfig{Own: true}))
+		queue := fake.NewQueue(1, 1)
 		site := nextLine()
 		publish := func() error { return events.Publish("events", lostEvent("lost")) }
 		queue.Send("order")

@@ -26,7 +26,8 @@ func TestA29_LocksOfTheGuidePayOnce(t *testing.T) {
 		for mode, batches := range map[string][]int{"dry run": {0}, "ambient": {0, 2}} {
 			for _, batch := range batches {
 				t.Run(fmt.Sprint(remedy, "/", mode, "/", batch), func(t *testing.T) {
-					s, queue := newStage(t, "pgx", mode), fake.NewQueue(4, 4)
+					s := newStage(t, "pgx", mode)
+					queue := fake.NewQueue(4, 4)
 					require.NoError(t, s.exec(t.Context(), insert("wallet")))
 					queue.Send(orders(4)...)
 					log := s.serve(t, func(r *router.Router) {
@@ -107,7 +108,8 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 		require.NotContains(t, err.Error(), "division by zero", "that failure was rolled back")
 
 		require.Equal(t, errInjected, f.work.Do(t.Context(), func(ctx context.Context) error {
-			_, _ = db.exec(ctx, violation), db.exec(ctx, insert("cleanup"))
+			_ = db.exec(ctx, violation)
+			_ = db.exec(ctx, insert("cleanup"))
 			return errInjected
 		}))
 		require.ErrorContains(t, f.work.Do(t.Context(), func(ctx context.Context) error {

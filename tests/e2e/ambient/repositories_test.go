@@ -107,7 +107,8 @@ func sqlcRepository(db pgxDBTX) repository {
 
 func TestA29_LibrariesJoinTheTransaction(t *testing.T) {
 	onDrivers(t, sqlDrivers, func(t *testing.T, f *fixture) {
-		db, engine := f.sql(t), f.admin.Engine
+		db := f.sql(t)
+		engine := f.admin.Engine
 		unprepared, err := gormRepository(db, engine, false)
 		require.NoError(t, err)
 		prepared, err := gormRepository(db, engine, true)

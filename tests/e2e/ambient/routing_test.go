@@ -58,7 +58,8 @@ func TestA29_DatabaseCanBeCreatedInsideTheUnitOfWork(t *testing.T) {
 
 func TestA29_LostContextIsRefusedWithItsCallSite(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		db, lost := f.open(t), context.Background()
+		db := f.open(t)
+		lost := context.Background()
 		refused := func(site string, call func() error) {
 			t.Helper()
 			var ignored error
@@ -97,7 +98,8 @@ func deep(frames int, fn func() error) error {
 
 func TestA29_DetachCommitsSeparately(t *testing.T) {
 	onDrivers(t, allDrivers[1:], func(t *testing.T, f *fixture) { // SQLite has one writer
-		db, detached := f.open(t), uow.Detach(context.Background())
+		db := f.open(t)
+		detached := uow.Detach(context.Background())
 		require.ErrorIs(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, db.exec(ctx, insert("lost")))
 			require.NoError(t, db.exec(uow.Detach(ctx), insert("a")))
@@ -125,7 +127,8 @@ func TestA29_EndedAndForeignTransactionsAreRefused(t *testing.T) {
 
 func TestA29_WrongSetupNamesTheFix(t *testing.T) {
 	t.Parallel()
-	std, native := newFixture(t, "postgres", 1), newFixture(t, "pgxpool", 1)
+	std := newFixture(t, "postgres", 1)
+	native := newFixture(t, "pgxpool", 1)
 	require.ErrorContains(t, native.sql(t).Ping(), "use pgxuow.Ambient")
 	require.ErrorContains(t, (&fixture{}).sql(t).Ping(), "no database")
 	_, err := pgxuow.Ambient(std.work).Begin(t.Context())

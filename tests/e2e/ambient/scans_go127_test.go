@@ -193,7 +193,9 @@ func TestA29_BufferedScanOfAnUnknownDriverNamesTheFix(t *testing.T) {
 		db := f.sql(t)
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			query := func() *sql.Row { return db.QueryRowContext(ctx, `SELECT ARRAY['a']`) }
-			buffered, withScanner, streamed := query(), query(), query()
+			buffered := query()
+			withScanner := query()
+			streamed := query()
 			var direct, scanned []string
 			assert.NoError(t, streamed.Scan(&direct))
 			assert.NoError(t, withScanner.Scan(pgtype.NewMap().SQLScanner(&scanned)))

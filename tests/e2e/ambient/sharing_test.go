@@ -21,7 +21,8 @@ func publish(ctx context.Context, outbox *outboxstore.Store, id string) error {
 
 func TestA29_ReadOnlyRollbackKeepsOtherWork(t *testing.T) {
 	onDrivers(t, sqlDrivers, func(t *testing.T, f *fixture) {
-		db, called := f.sql(t), false
+		db := f.sql(t)
+		called := false
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			reader, err := db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
 			require.NoError(t, err)
@@ -38,7 +39,8 @@ func TestA29_ReadOnlyRollbackKeepsOtherWork(t *testing.T) {
 // A new savepoint keeps the old snapshot, so only the unit of work can retry.
 func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
 	onDrivers(t, []string{"postgres", "pgx", "pgxpool"}, func(t *testing.T, f *fixture) {
-		db, runs := f.open(t), 0
+		db := f.open(t)
+		runs := 0
 		require.NoError(t, db.exec(t.Context(), insert("a")))
 		update := func(ctx context.Context) error {
 			tx, err := db.begin(ctx)
@@ -58,7 +60,8 @@ func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			_, err := db.list(ctx)
 			require.NoError(t, err)
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				require.NoError(t, db.exec(uow.Detach(ctx), `UPDATE charges SET order_id = 'b'`))
 			}
 			for tries := 1; ; tries++ { // the repository's own retry loop
@@ -74,7 +77,8 @@ func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
 
 func TestA29_WritesWhileRowsAreOpen(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
-		db, outbox := f.open(t), outboxstore.New(f.work)
+		db := f.open(t)
+		outbox := outboxstore.New(f.work)
 		require.NoError(t, db.exec(t.Context(), insert("a")+", ('b'), ('c')"))
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			r, err := db.query(ctx, selectCharges)

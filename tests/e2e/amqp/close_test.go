@@ -47,7 +47,8 @@ func TestD5_CloseWhileConnecting(t *testing.T) {
 	}()
 	accept()
 
-	began, closed := time.Now(), make(chan error, 2)
+	began := time.Now()
+	closed := make(chan error, 2)
 	go func() { closed <- p.Close() }()
 	go func() { closed <- s.Close() }()
 	require.NoError(t, receive(t, closed))
@@ -96,7 +97,8 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			proxy, through := proxytest.NewURL(t, server.URL)
 			cfg := wmamqp.NewDurableQueueConfig(through)
-			channel, queue := bare(t, server.URL), topic()
+			channel := bare(t, server.URL)
+			queue := topic()
 			declare(t, channel, queue)
 			p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: timeout}, nil)
 			require.NoError(t, err)
@@ -126,7 +128,8 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 // D5: Close does not wait for a custom Dial function.
 func TestD5_CloseWhileTheApplicationDials(t *testing.T) {
 	cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
-	dialing, end := make(chan struct{}), make(chan struct{})
+	dialing := make(chan struct{})
+	end := make(chan struct{})
 	cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(string, string) (net.Conn, error) {
 		close(dialing)
 		<-end
@@ -157,7 +160,8 @@ func TestD5_CloseOnADeafBroker(t *testing.T) {
 			require.NoError(t, err)
 			require.Eventually(t, func() bool { return connected(p) == nil }, wait, time.Millisecond)
 			deaf.Store(true)
-			published, closed := make(chan error, 1), make(chan error, 1)
+			published := make(chan error, 1)
+			closed := make(chan error, 1)
 			go func() { published <- p.Publish("elsewhere", message.NewMessage("m", nil)) }()
 			require.ErrorIs(t, receive(t, published), outboxstore.ErrUnavailable)
 			go func() { closed <- p.Close() }()

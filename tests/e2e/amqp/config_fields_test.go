@@ -95,7 +95,8 @@ func TestA14_EveryFieldOfTheConfiguration(t *testing.T) {
 			continue
 		}
 		cfg := wmamqp.NewDurablePubSubConfig("amqp://127.0.0.1:1/", wmamqp.GenerateQueueNameTopicName)
-		cfg.Connection.AmqpConfig, cfg.Connection.Reconnect = &amqp.Config{}, wmamqp.DefaultReconnectConfig()
+		cfg.Connection.Reconnect = wmamqp.DefaultReconnectConfig()
+		cfg.Connection.AmqpConfig = &amqp.Config{}
 		_, publisher := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, nil)
 		_, subscriber := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, nil)
 		require.NoError(t, publisher, name)
@@ -178,9 +179,11 @@ func TestD5_CloseAfterAPanicOfTheConfiguration(t *testing.T) {
 
 // Each subscription uses a single queue, even if GenerateName returns a new name on every call.
 func TestUniqueQueueNames(t *testing.T) {
-	url, name := servicetest.AMQPURL(t), topic()
+	url := servicetest.AMQPURL(t)
+	name := topic()
 	cfg := wmamqp.NewDurablePubSubConfig(url, func(string) string { return topic() })
-	cfg.Queue.Exclusive, cfg.Queue.Durable = true, false
+	cfg.Queue.Exclusive = true
+	cfg.Queue.Durable = false
 	channel := bare(t, url)
 	t.Cleanup(func() { _ = channel.ExchangeDelete(name, false, false) })
 	first, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), name)

@@ -23,7 +23,8 @@ import (
 )
 
 func TestC6_CredentialsAreFetchedForEachConnection(t *testing.T) {
-	direct, queue := servicetest.AMQPURL(t), topic()
+	direct := servicetest.AMQPURL(t)
+	queue := topic()
 	declare(t, bare(t, direct), queue)
 	proxy, through := proxytest.NewURL(t, direct)
 	u := parseURL(t, through)
@@ -63,7 +64,9 @@ func rotatingLogin(t *testing.T, url string, rotated *atomic.Bool) func(context.
 }
 
 func TestC6_DeniedPublisherReconnectsOnlyWithNewCredentials(t *testing.T) {
-	url, internal, log := servicetest.AMQPURL(t), topic(), testlog.New()
+	url := servicetest.AMQPURL(t)
+	internal := topic()
+	log := testlog.New()
 	channel := bare(t, url)
 	require.NoError(t, channel.ExchangeDeclare(internal, "fanout", true, false, true, false, nil)) // denies publishing
 	t.Cleanup(func() { _ = channel.ExchangeDelete(internal, false, false) })
@@ -102,7 +105,9 @@ func TestC6_DeniedPublisherReconnectsOnlyWithNewCredentials(t *testing.T) {
 }
 
 func TestC6_DeniedSubscriberWaitsForNewCredentials(t *testing.T) {
-	url, queue, log := servicetest.AMQPURL(t), topic(), testlog.New()
+	url := servicetest.AMQPURL(t)
+	queue := topic()
+	log := testlog.New()
 	var rotated, denied atomic.Bool
 	var denials atomic.Int32
 	cfg := wmamqp.NewDurablePubSubConfig(url, wmamqp.GenerateQueueNameTopicName)
@@ -155,7 +160,8 @@ func TestC6_FailingCredentialsAreAnOutage(t *testing.T) {
 }
 
 func TestD5_CloseCancelsCredentials(t *testing.T) {
-	called, canceled := make(chan struct{}), make(chan error, 1)
+	called := make(chan struct{})
+	canceled := make(chan error, 1)
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{
 		Config: wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/"),
 		Credentials: func(ctx context.Context) (string, string, error) {

@@ -29,13 +29,15 @@ func parseURL(t *testing.T, address string) *url.URL {
 }
 
 func TestC5_FailoverToTheNextNode(t *testing.T) {
-	direct, queue := servicetest.AMQPURL(t), topic()
+	direct := servicetest.AMQPURL(t)
+	queue := topic()
 	declare(t, bare(t, direct), queue)
 	dead, deadURL := proxytest.NewURL(t, direct)
 	first, firstURL := proxytest.NewURL(t, direct)
 	_, secondURL := proxytest.NewURL(t, direct)
 	dead.Cut()
-	cfg, log := wmamqp.NewDurableQueueConfig(deadURL+", "+firstURL+", "+secondURL), testlog.New()
+	cfg := wmamqp.NewDurableQueueConfig(deadURL + ", " + firstURL + ", " + secondURL)
+	log := testlog.New()
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, log)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Close()) })
@@ -55,7 +57,8 @@ func TestC5_FailoverToTheNextNode(t *testing.T) {
 // The test runs on a simulated clock, so its times are exact.
 func TestC6_RoundOfDeadAndFrozenNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		start, dials := time.Now(), make(chan string, 4)
+		start := time.Now()
+		dials := make(chan string, 4)
 		cfg := wmamqp.NewDurableQueueConfig("amqp://shop:secret@dead:1,frozen:2,dead:3,dead:4/")
 		cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(_, address string) (net.Conn, error) {
 			dials <- fmt.Sprint(address, " after ", time.Since(start))
@@ -89,7 +92,9 @@ func TestC6_FrozenNodeIsSkipped(t *testing.T) {
 
 func TestTLSServerNameFollowsTheNode(t *testing.T) {
 	u := parseURL(t, servicetest.AMQPURL(t))
-	a, b, client := testutil.NewCertificate(t, "a"), testutil.NewCertificate(t, "b"), testutil.NewCertificate(t, "shop")
+	a := testutil.NewCertificate(t, "a")
+	b := testutil.NewCertificate(t, "b")
+	client := testutil.NewCertificate(t, "shop")
 	proxyOfB := testutil.TLSProxy(t, u.Host, b, client)
 	connect := func(hosts string, config *tls.Config) error {
 		cfg := wmamqp.NewDurableQueueConfig(fmt.Sprintf("amqps://%s@%s%s", u.User, hosts, u.Path))

@@ -26,7 +26,8 @@ func (c counted) Write(p []byte) (int, error) {
 // The messages of one Publish call share network writes and stay in order, even if some are duplicates.
 func TestMessagesOfACallShareWrites(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	var writes atomic.Int64
 	cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {

@@ -48,7 +48,8 @@ func between(client net.Conn, host string, deaf *atomic.Bool) {
 		_ = client.Close()
 		return
 	}
-	said, heard := listen(broker), listen(client)
+	said := listen(broker)
+	heard := listen(client)
 	beat := time.NewTicker(time.Millisecond)
 	defer beat.Stop()
 	for open := true; open && err == nil; {

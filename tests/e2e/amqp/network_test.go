@@ -29,7 +29,8 @@ func TestC6_ConnectionCut(t *testing.T) {
 	}{"before the broker has it": {"upstream", 0}, "before its confirmation": {"downstream", 1}} {
 		t.Run(name, func(t *testing.T) {
 			proxy, through := proxytest.NewURL(t, url)
-			channel, queue := bare(t, url), topic()
+			channel := bare(t, url)
+			queue := topic()
 			declare(t, channel, queue)
 			p := newPublisher(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through)})
 			require.NoError(t, p.Publish(queue, message.NewMessage("first", nil)))
@@ -73,7 +74,8 @@ func TestC6_NoConfirmationInTime(t *testing.T) {
 func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 	server := servicetest.SharedRabbitMQ(t)
 	cfg := wmamqp.NewDurableQueueConfig(server.URL)
-	channel, queue := bare(t, server.URL), topic()
+	channel := bare(t, server.URL)
+	queue := topic()
 	declare(t, channel, queue)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: 5 * time.Second})
 	published(t, p, queue)

@@ -26,7 +26,8 @@ import (
 // the exchange and the routing key.
 func TestC6_UnroutableIsARejection(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	err := p.Publish("nowhere_"+name, message.NewMessage("m", nil))
@@ -36,9 +37,11 @@ func TestC6_UnroutableIsARejection(t *testing.T) {
 	var all sync.WaitGroup
 	failed := make(chan string, 1000)
 	for i := range 200 {
-		to, want := name, error(nil)
+		to := name
+		want := error(nil)
 		if i%3 == 0 {
-			to, want = "nowhere_"+name, rabbitmq.ErrUnroutable
+			to = "nowhere_" + name
+			want = rabbitmq.ErrUnroutable
 		}
 		all.Go(func() {
 			// Routable and unroutable messages share IDs, so a return cannot be matched by ID alone.
@@ -62,7 +65,8 @@ func TestC6_UnroutableIsARejection(t *testing.T) {
 // rejected. Other messages in flight succeed when retried.
 func TestC6_MissingExchangeIsARejection(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
 	cfg.Exchange.GenerateName = func(topic string) string {
@@ -124,7 +128,8 @@ func TestC6_DefaultExchangeThatMayNotBeWrittenTo(t *testing.T) {
 // messages one at a time.
 func TestC6_UnexplainedRefusalFindsTheGuilty(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	// The broker rejects a user-id that differs from the connection's user.
 	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
@@ -174,7 +179,9 @@ func (f forging) Marshal(msg *message.Message) (amqp.Publishing, error) {
 // blocking other topics.
 func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name, other := bare(t, cfg.Connection.AmqpURI), topic(), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
+	other := topic()
 	_, err := channel.QueueDeclare(name, true, false, false, false, amqp.Table{"x-max-length": int64(1), "x-overflow": "reject-publish"})
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
@@ -258,7 +265,8 @@ func TestC6_ExchangeOfAnUnknownType(t *testing.T) {
 // C6: a message whose headers exceed the negotiated frame size is rejected, and the connection stays open.
 func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	cfg.Connection.AmqpConfig = &amqp.Config{FrameSize: 8192}
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
@@ -267,7 +275,8 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 		msg.Metadata.Set("long", strings.Repeat("x", n))
 		return msg
 	}
-	taken, longest := 0, 0
+	taken := 0
+	longest := 0
 	for n := 7900; n < 8200; n++ { // a range, because the frame's overhead is not known exactly
 		err := p.Publish(name, long(n))
 		if err == nil {
@@ -297,7 +306,8 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 // C6: publishers can share a configuration, although the driver modifies the one that it receives.
 func TestC6_SharedConnectionConfiguration(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	cfg.Connection.AmqpConfig = &amqp.Config{Properties: amqp.Table{"connection_name": "billing"}}
 	var all sync.WaitGroup
@@ -319,7 +329,8 @@ func TestC6_SharedConnectionConfiguration(t *testing.T) {
 // C6: a message that exceeds AMQP's limits is rejected with any marshaler, and the connection stays open.
 func TestC6_InvalidMessageOfAnotherMarshaler(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	cfg.Marshaler = wmamqp.DefaultMarshaler{PostprocessPublishing: func(p amqp.Publishing) amqp.Publishing {
 		p.CorrelationId, _ = p.Headers["order"].(string)

@@ -110,7 +110,8 @@ func TestC6_LateReturnsHurtNobody(t *testing.T) {
 // pause all other messages.
 func TestC6_MessageThatEndsTheConnection(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	cfg.Marshaler = wmamqp.DefaultMarshaler{PostprocessPublishing: func(p amqp.Publishing) amqp.Publishing {
 		if string(p.Body) == "bad" {
@@ -131,7 +132,8 @@ func TestC6_MessageThatEndsTheConnection(t *testing.T) {
 func TestC6_AbandonedGuiltyMessage(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	proxy, through := proxytest.NewURL(t, url)
-	channel, name := bare(t, url), topic()
+	channel := bare(t, url)
+	name := topic()
 	declare(t, channel, name)
 	cfg := wmamqp.NewDurableQueueConfig(through)
 	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
@@ -151,7 +153,8 @@ func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
 	url := addUser(t, server, "writer")
 	ctl(t, server, "set_permissions", "writer", ".*", ".*", ".*")
 	ctl(t, server, "set_topic_permissions", "writer", "amq.topic", "^good", ".*")
-	channel, name := bare(t, server.URL), topic()
+	channel := bare(t, server.URL)
+	name := topic()
 	declare(t, channel, name)
 	require.NoError(t, channel.QueueBind(name, "#", "amq.topic", false, nil))
 	proxy, through := proxytest.NewURL(t, url)
@@ -162,7 +165,8 @@ func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
 	p := newTapped(t, rabbitmq.PublisherConfig{Config: cfg})
 	require.NoError(t, p.Publish("good", message.NewMessage("first", nil)))
 	hold(t, proxy)
-	bad, good := p.underWay(t, t.Context(), "bad", "m"), p.underWay(t, t.Context(), "good", "m")
+	bad := p.underWay(t, t.Context(), "bad", "m")
+	good := p.underWay(t, t.Context(), "good", "m")
 	proxy.Heal()
 	requireRejected(t, receive(t, bad), rabbitmq.ErrRefused)
 	requireUnavailable(t, receive(t, good), rabbitmq.ErrConnection)
@@ -171,7 +175,8 @@ func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
 // C6: even under constant load, the publisher finds a bad message that the broker's error does not identify.
 func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
@@ -212,7 +217,8 @@ func TestC6_FrozenBroker(t *testing.T) {
 	cfg.Connection.AmqpConfig = &amqp.Config{Heartbeat: time.Hour}
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: time.Second, AllowUnroutable: true}, nil)
 	require.NoError(t, err)
-	exchange, channel := topic(), bare(t, servicetest.AMQPURL(t))
+	exchange := topic()
+	channel := bare(t, servicetest.AMQPURL(t))
 	t.Cleanup(func() { _ = channel.ExchangeDelete(exchange, false, false) })
 	published(t, p, exchange)
 	proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})

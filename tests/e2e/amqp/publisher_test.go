@@ -35,7 +35,8 @@ func requireUnavailable(t *testing.T, err, is error) {
 // C5: when Publish returns nil, the messages are in the queue: intact, persistent and in order.
 func TestC5_PublishedMessagesAreInTheQueue(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, MaxInFlight: 7})
 	require.NoError(t, p.Publish(name))
@@ -54,7 +55,8 @@ func TestC5_PublishedMessagesAreInTheQueue(t *testing.T) {
 // C5: concurrent callers can share a channel, even if they publish identical messages.
 func TestC5_ConcurrentCallers(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, MaxInFlight: 10})
 	errs := make(chan error, 50)
@@ -70,7 +72,8 @@ func TestC5_ConcurrentCallers(t *testing.T) {
 // C5: Publish reports a separate result for each message.
 func TestC5_PartialSuccess(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, name := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	name := topic()
 	declare(t, channel, name)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	batch := messages(5)

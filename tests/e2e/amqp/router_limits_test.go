@@ -22,7 +22,9 @@ import (
 func TestA20_ShutdownKeepsTheBacklogOfWatermillAMQP(t *testing.T) {
 	t.Parallel()
 	const count = 200
-	cfg, name, store := queueConfig(t), topic(), inboxstore.NewMemory(uow.NewMemory())
+	cfg := queueConfig(t)
+	name := topic()
+	store := inboxstore.NewMemory(uow.NewMemory())
 	channel := bare(t, cfg.Connection.AmqpURI)
 	declare(t, channel, name)
 	require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(name, messages(count)...))
@@ -50,7 +52,8 @@ func TestB6_RetriesShareAnExplicitInFlight(t *testing.T) {
 	for name, c := range map[string]struct{ inFlight, want int }{"explicit": {2, 2}, "default": {0, 16 + 8}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg, queue := queueConfig(t), topic()
+			cfg := queueConfig(t)
+			queue := topic()
 			declare(t, bare(t, cfg.Connection.AmqpURI), queue)
 			require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(queue, messages(40)...))
 			var (

@@ -44,7 +44,8 @@ func startupError(t *testing.T, r *router.Router) error {
 func quorumConfig(t *testing.T) (cfg rabbitmq.SubscriberConfig, queue string) {
 	cfg, queue = rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()
 	declare(t, bare(t, cfg.Connection.AmqpURI), queue)
-	cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, amqp.Table{"x-queue-type": "quorum"}
+	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum"}
 	return cfg, queue
 }
 
@@ -61,7 +62,8 @@ func TestA27_DefaultDeliveryLimitNeedsTheInbox(t *testing.T) {
 	} {
 		for _, embedded := range []bool{false, true} {
 			cfg, queue := quorumConfig(t)
-			r, s := strictRouter(t, "inbox_off_for_broker", "retry_pauses_ignored"), message.Subscriber(newSubscriber(t, cfg))
+			r := strictRouter(t, "inbox_off_for_broker", "retry_pauses_ignored")
+			s := message.Subscriber(newSubscriber(t, cfg))
 			if !c.protected {
 				s = router.Configure(s, c.cfg)
 			}
@@ -108,12 +110,14 @@ func TestEveryHandlerMustAcceptASharedQueue(t *testing.T) {
 
 // A failed startup must not use up the delivery limit that it warns of.
 func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
-	cfg, queue := rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()
+	cfg := rabbitmq.SubscriberConfig{Config: queueConfig(t)}
+	queue := topic()
 	channel := bare(t, cfg.Connection.AmqpURI)
 	declare(t, channel, queue)
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "1"}))
 	require.Eventually(t, func() bool { return ready(t, channel, queue) == 1 }, wait, 5*time.Millisecond)
-	cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, amqp.Table{"x-queue-type": "quorum"}
+	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum"}
 	ctx, cancel := context.WithTimeout(t.Context(), wait)
 	defer cancel()
 
@@ -138,7 +142,8 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 func TestStrictRetriesFromTheInboxIfTheOrderingKeyChanges(t *testing.T) {
 	q := newKeyedQueue(t, nil)
 	q.publish("a0")
-	r, handled := strictRouter(t), make(chan bool, 1)
+	r := strictRouter(t)
+	handled := make(chan bool, 1)
 	r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) { msg.Metadata.Set("key", "a") }))
 	var failure error
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {

@@ -48,11 +48,14 @@ func TestNonDurableQueueOnlyWarns(t *testing.T) {
 	const event = "event=rabbitmq_queue_not_durable"
 	channel := bare(t, queueConfig(t).Connection.AmqpURI)
 	for _, theirs := range []bool{false, true} {
-		a, queue := advisedSubscriber{cfg: queueConfig(t), watermill: theirs}, topic()
+		a := advisedSubscriber{cfg: queueConfig(t), watermill: theirs}
+		queue := topic()
 		declare(t, channel, queue)
 		require.NotContains(t, a.startupLog(t, queue).String(), event)
 
-		a.cfg.Queue.Durable, a.cfg.Queue.Exclusive = false, true // RabbitMQ 4.3 denies other non-durable queues
+		// RabbitMQ 4.3 denies other non-durable queues
+		a.cfg.Queue.Durable = false
+		a.cfg.Queue.Exclusive = true
 		log := a.startupLog(t, topic())
 		require.Equal(t, 1, log.Count("error", event), log)
 
@@ -66,7 +69,8 @@ func TestNonDurableQueueOnlyWarns(t *testing.T) {
 }
 
 func TestOrderingKeyWithCompetingConsumersOnlyWarns(t *testing.T) {
-	keyed, single := router.SubscriberConfig{OrderingKey: keyOfID}, amqp.Table{"x-single-active-consumer": true}
+	keyed := router.SubscriberConfig{OrderingKey: keyOfID}
+	single := amqp.Table{"x-single-active-consumer": true}
 	for i, c := range []struct {
 		subscriber    advisedSubscriber
 		arguments     amqp.Table
@@ -83,7 +87,8 @@ func TestOrderingKeyWithCompetingConsumersOnlyWarns(t *testing.T) {
 		{advisedSubscriber{watermill: true, parallel: 2}, nil, false, false},
 	} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			a, queue := c.subscriber, topic()
+			a := c.subscriber
+			queue := topic()
 			a.cfg = queueConfig(t)
 			a.cfg.Queue.Arguments = c.arguments
 			channel := bare(t, a.cfg.Connection.AmqpURI)
@@ -115,7 +120,8 @@ func (c declareSpy) Write(frames []byte) (int, error) {
 
 // After a restart, a quorum queue can briefly count the replica's former consumer.
 func TestFormerConsumerIsNoCompetitor(t *testing.T) {
-	a, queue := advisedSubscriber{cfg: queueConfig(t), parallel: 4, settings: router.SubscriberConfig{OrderingKey: keyOfID}}, topic()
+	a := advisedSubscriber{cfg: queueConfig(t), parallel: 4, settings: router.SubscriberConfig{OrderingKey: keyOfID}}
+	queue := topic()
 	channel := bare(t, a.cfg.Connection.AmqpURI)
 	declare(t, channel, queue)
 	_, err := channel.Consume(queue, "former", false, false, false, false, nil)

@@ -49,7 +49,8 @@ func TestA4_UnreadableMessageAtTheStart(t *testing.T) {
 // others over the queue's delivery limit.
 func TestA4_UnreadableMessageSparesItsNeighbours(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	queue := topic()
 	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int32(3)}
 	_, err := channel.QueueDeclare(queue, true, false, false, false, cfg.Queue.Arguments)
 	require.NoError(t, err)
@@ -71,7 +72,9 @@ func TestA4_UnreadableMessageSparesItsNeighbours(t *testing.T) {
 // the log names that queue.
 func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, unreadable, healthy := bare(t, cfg.Connection.AmqpURI), topic(), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	unreadable := topic()
+	healthy := topic()
 	declare(t, channel, unreadable)
 	declare(t, channel, healthy)
 	log := testlog.New()

@@ -27,7 +27,9 @@ func TestB15_FailingMessageReachesTheDeadLetterExchange(t *testing.T) {
 			q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
 			declare(t, q.channel, dead)
 			if c.hidden {
-				q.cfg.TopologyBuilder, q.cfg.Queue.Arguments, q.cfg.DeliveryLimit = rabbitmq.ExistingTopology{}, nil, 2
+				q.cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+				q.cfg.Queue.Arguments = nil
+				q.cfg.DeliveryLimit = 2
 			}
 			q.noInbox = true
 			_, in := q.subscribe()
@@ -56,7 +58,8 @@ func TestB15_FailingMessageIsStoredNearTheLimit(t *testing.T) {
 // A standby does not scan the queue when it takes over. If the fresh message ran first, it could
 // crash the process before the others are stored.
 func TestB15_RescuesPrecedeLaterMessages(t *testing.T) {
-	q, ids := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2), "x-single-active-consumer": true}), series("a", 8)
+	q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2), "x-single-active-consumer": true})
+	ids := series("a", 8)
 	active, first := q.subscribe()
 	_, in := q.subscribe()
 	q.publish(append(ids, "b0")...)
@@ -79,13 +82,15 @@ func TestB15_RescuesPrecedeLaterMessages(t *testing.T) {
 func TestB15_InterruptionsDoNotExhaustTheDefaultLimit(t *testing.T) {
 	for _, interruption := range []string{"restart", "reconnect", "pause"} {
 		t.Run(interruption, func(t *testing.T) {
-			q, ids := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum"}), series("a", 8)
+			q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum"})
+			ids := series("a", 8)
 			proxy := q.useProxy()
 			q.publish(ids...)
 			s, in := q.subscribe()
 			var msg *message.Message
 			for round := 0; ; round++ {
-				if msg = q.expect(in, "a0"); delivery.ReceiptIn(msg.Context()).Rescue {
+				msg = q.expect(in, "a0")
+				if delivery.ReceiptIn(msg.Context()).Rescue {
 					break
 				}
 				require.Less(t, round, 20)

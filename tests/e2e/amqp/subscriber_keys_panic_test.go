@@ -16,9 +16,11 @@ import (
 func TestB15_PanicInOrderingKeyKeepsTheQueueOrder(t *testing.T) {
 	for _, ids := range []string{"a0! a1! a2!", "a0 a1! a2", "a0! a1 a2!"} {
 		t.Run(ids, func(t *testing.T) {
-			q, sent := newKeyedQueue(t, nil), strings.Fields(ids)
+			q := newKeyedQueue(t, nil)
+			sent := strings.Fields(ids)
 			q.publish(sent...)
-			r, handled := strictRouter(t), make(chan string, len(sent))
+			r := strictRouter(t)
+			handled := make(chan string, len(sent))
 			cfg := router.SubscriberConfig{OrderingKey: func(msg *message.Message) string {
 				if strings.HasSuffix(msg.UUID, "!") {
 					panic("no tenant")

@@ -73,8 +73,10 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 		"cqrs":          {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			q, keys := newKeyedQueue(t, nil), []string{"a", "b", "c", "d"}
-			q.cfg.InFlight, cfg.OrderingKey = 8, keyOfID
+			q := newKeyedQueue(t, nil)
+			keys := []string{"a", "b", "c", "d"}
+			q.cfg.InFlight = 8
+			cfg.OrderingKey = keyOfID
 			for _, key := range keys {
 				q.publish(series(key, 6)...)
 			}
@@ -87,11 +89,13 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				key := keyOfID(msg)
-				switch ran[key] = append(ran[key], msg.UUID); {
+				ran[key] = append(ran[key], msg.UUID)
+				switch {
 				case msg.UUID == "a3":
 					return middleware.Permanent(errors.New("invalid"))
 				case strings.ContainsAny(msg.UUID, "14") && !failed[msg.UUID]:
-					if failed[msg.UUID] = true; name == "nacked" {
+					failed[msg.UUID] = true
+					if name == "nacked" {
 						return fmt.Errorf("busy: %w", inbox.ErrInFlight)
 					}
 					return errors.New("unavailable")
@@ -103,7 +107,8 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 				if name == "wrapped" {
 					s, _ = message.MessageTransformSubscriberDecorator(func(*message.Message) {})(s)
 				}
-				if s = router.Configure(s, cfg); name == "cqrs" {
+				s = router.Configure(s, cfg)
+				if name == "cqrs" {
 					addCommandHandler(t, r, q.name, s, handle)
 					return
 				}
@@ -141,7 +146,9 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 }
 
 func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
-	q, store, ids := newKeyedQueue(t, nil), inboxstore.NewMemory(uow.NewMemory()), series("a", 40)
+	q := newKeyedQueue(t, nil)
+	store := inboxstore.NewMemory(uow.NewMemory())
+	ids := series("a", 40)
 	var failed sync.Map
 	handled := make(chan string, 2*len(ids))
 	for range 2 {
@@ -168,11 +175,13 @@ func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
 func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
 	q := newKeyedQueue(t, nil)
 	proxy := q.useProxy()
-	ran, result := make(chan string, 8), make(chan error, 1)
+	ran := make(chan string, 8)
+	result := make(chan error, 1)
 	runRouter(t, func(r *router.Router) {
 		s := router.Configure(newSubscriber(t, q.cfg), router.SubscriberConfig{OrderingKey: keyOfID})
 		r.AddConsumerHandler("billing", q.name, s, func(msg *message.Message) error {
-			if ran <- string(msg.Payload); string(msg.Payload) != "a0" {
+			ran <- string(msg.Payload)
+			if string(msg.Payload) != "a0" {
 				return nil
 			}
 			select {

@@ -40,7 +40,8 @@ func newKeyedQueue(t *testing.T, arguments amqp.Table) *keyedQueue {
 	testutil.Extended(t)
 	t.Parallel()
 	q := &keyedQueue{T: t, cfg: rabbitmq.SubscriberConfig{Config: queueConfig(t), InFlight: 2}, name: topic(), logger: watermill.NopLogger{}}
-	q.cfg.Queue.Arguments, q.channel = arguments, bare(t, q.cfg.Connection.AmqpURI)
+	q.channel = bare(t, q.cfg.Connection.AmqpURI)
+	q.cfg.Queue.Arguments = arguments
 	_, err := q.channel.QueueDeclare(q.name, true, false, false, false, arguments)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = q.channel.QueueDelete(q.name, false, false, false) })
@@ -110,7 +111,8 @@ func TestB15_KeyWaitsWithoutUsingASlot(t *testing.T) {
 	q.publish("b0")
 	q.expect(in, "b0").Ack()
 
-	first.Payload[0], first.Metadata["changed"] = 'x', "yes"
+	first.Payload[0] = 'x'
+	first.Metadata["changed"] = "yes"
 	first.Nack()
 	again := q.expect(in, "a0")
 	require.Equal(t, "a0", string(again.Payload))
@@ -150,7 +152,8 @@ func TestB15_HandoverKeepsTheOrder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			arguments["x-single-active-consumer"] = true
-			q, ids := newKeyedQueue(t, arguments), series("a", 20)
+			q := newKeyedQueue(t, arguments)
+			ids := series("a", 20)
 			q.publish(ids...)
 			active, in := q.subscribe()
 			for i := range 3 {
@@ -158,7 +161,8 @@ func TestB15_HandoverKeepsTheOrder(t *testing.T) {
 				q.expect(in, ids[i]).Ack()
 				active.GiveBack(q.expect(in, ids[i+1]))
 				require.NoError(t, active.Close())
-				active, in = standby, next
+				active = standby
+				in = next
 			}
 
 			running := q.expect(in, ids[3])

@@ -17,7 +17,8 @@ import (
 func TestOneAtATimeKeepsTheOrder(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	proxy, through := proxytest.NewURL(t, url)
-	channel, queue := bare(t, url), topic()
+	channel := bare(t, url)
+	queue := topic()
 	declare(t, channel, queue)
 	fill(t, channel, queue, 4)
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(through), InFlight: 1})

@@ -21,7 +21,8 @@ func awaitPing(t *testing.T, s *rabbitmq.Subscriber, succeeds bool) {
 }
 
 func TestA25_SubscriberPingFollowsTheConnection(t *testing.T) {
-	url, queue := servicetest.AMQPURL(t), topic()
+	url := servicetest.AMQPURL(t)
+	queue := topic()
 	declare(t, bare(t, url), queue)
 	proxy, through := proxytest.NewURL(t, url)
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(through), InFlight: 2})
@@ -51,7 +52,8 @@ func TestA25_SubscriberPingFollowsTheConnection(t *testing.T) {
 }
 
 func TestA25_SubscriberPingNeedsEveryQueue(t *testing.T) {
-	cfg, queue := queueConfig(t), topic()
+	cfg := queueConfig(t)
+	queue := topic()
 	channel := bare(t, cfg.Connection.AmqpURI)
 	declare(t, channel, queue)
 	cfg.TopologyBuilder = existingTopology{}

@@ -13,7 +13,8 @@ import (
 // Two handlers on one queue split its messages, which is rarely intended.
 func TestSharedQueueIsReported(t *testing.T) {
 	const warning = "subscriptions share this queue"
-	log, queue := testlog.New(), topic()
+	log := testlog.New()
+	queue := topic()
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queueConfig(t)}, log)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })

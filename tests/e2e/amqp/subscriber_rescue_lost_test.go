@@ -26,10 +26,12 @@ func (m signalingMarshaler) Unmarshal(d amqp.Delivery) (*message.Message, error)
 // The driver discards its buffered deliveries with a lost channel. If rescues waited there for a
 // slot, each reconnect would store the same first messages, until the broker dropped the others.
 func TestA23_PrefetchedMessagesAreRescuedAfterALostChannel(t *testing.T) {
-	q, ids := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)}), series("a", 4)
+	q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+	ids := series("a", 4)
 	q.publish(ids...)
 	crash(t, q.cfg.Connection.AmqpURI, q.name, len(ids))
-	proxy, taken := q.useProxy(), make(chan struct{}, len(ids))
+	proxy := q.useProxy()
+	taken := make(chan struct{}, len(ids))
 	q.cfg.Marshaler = signalingMarshaler{taken: taken}
 	s := newSubscriber(t, q.cfg)
 	ctx, _ := asRouter(t.Context(), true)

@@ -19,7 +19,8 @@ import (
 
 // crash takes the first n messages of a queue and returns them by closing the channel.
 func crash(t *testing.T, url, queue string, n int) {
-	channel, watcher := bare(t, url), bare(t, url)
+	channel := bare(t, url)
+	watcher := bare(t, url)
 	before := ready(t, watcher, queue)
 	for range n {
 		_, found, err := channel.Get(queue, false)
@@ -94,11 +95,13 @@ func TestA23_RescueSettings(t *testing.T) {
 		"no inbox":             {limit: 2, noInbox: true, warned: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, log := queueConfig(t), testlog.New()
+			cfg := queueConfig(t)
+			log := testlog.New()
 			channel, queue := quorum(t, &cfg, 20)
 			fill(t, channel, queue, 1)
 			crash(t, cfg.Connection.AmqpURI, queue, 1)
-			if cfg.TopologyBuilder = (rabbitmq.ExistingTopology{}); c.exchange {
+			cfg.TopologyBuilder = (rabbitmq.ExistingTopology{})
+			if c.exchange {
 				cfg.Queue.Arguments["x-dead-letter-exchange"] = "dead"
 			}
 			s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, DeliveryLimit: c.limit}, log)
@@ -118,7 +121,8 @@ func TestA23_RescueSettings(t *testing.T) {
 
 func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 	const keyed = 8 // cases with this in-flight limit have ordering keys
-	channel, queue := bare(t, queueConfig(t).Connection.AmqpURI), topic()
+	channel := bare(t, queueConfig(t).Connection.AmqpURI)
+	queue := topic()
 	declare(t, channel, queue)
 	for i, c := range []struct {
 		arguments amqp.Table
@@ -136,8 +140,10 @@ func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 		{amqp.Table{"x-delivery-limit": -1}, keyed, "rabbitmq_unlimited_queue_reorders"},
 		{amqp.Table{"x-delayed-retry-type": "all"}, keyed, "rabbitmq_delayed_retry_reorders"},
 	} {
-		cfg, log := queueConfig(t), testlog.New()
-		cfg.TopologyBuilder, cfg.Queue.Arguments = rabbitmq.ExistingTopology{}, c.arguments
+		cfg := queueConfig(t)
+		log := testlog.New()
+		cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+		cfg.Queue.Arguments = c.arguments
 		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: c.inFlight}, log)
 		require.NoError(t, err)
 		handshake := &transport.Handshake{OnDecoder: func(transport.Decoder) bool { return false }}
@@ -162,7 +168,8 @@ func TestB13_CleanStopOfASingleActiveConsumerKeepsTheOrder(t *testing.T) {
 			if kind == "classic" {
 				delete(cfg.Queue.Arguments, "x-delivery-limit")
 			}
-			channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+			channel := bare(t, cfg.Connection.AmqpURI)
+			queue := topic()
 			active, in := subscribeInOrder(t, cfg, queue)
 			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
 			fill(t, channel, queue, stops+2)
@@ -175,7 +182,8 @@ func TestB13_CleanStopOfASingleActiveConsumerKeepsTheOrder(t *testing.T) {
 					active.GiveBack(receive(t, in))
 				}
 				require.NoError(t, active.Close())
-				active, in = standby, next
+				active = standby
+				in = next
 			}
 		})
 	}

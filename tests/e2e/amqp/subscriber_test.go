@@ -101,7 +101,8 @@ func TestA20_ClosingSubscriber(t *testing.T) {
 		} {
 			t.Run(name+", "+test.name, func(t *testing.T) {
 				cfg := queueConfig(t)
-				channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+				channel := bare(t, cfg.Connection.AmqpURI)
+				queue := topic()
 				declare(t, channel, queue)
 				fill(t, channel, queue, 10)
 				s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 5, CloseTimeout: test.closeTimeout})
@@ -109,7 +110,8 @@ func TestA20_ClosingSubscriber(t *testing.T) {
 				defer cancel()
 				in, err := s.Subscribe(ctx, queue)
 				require.NoError(t, err)
-				first, second := receive(t, in), receive(t, in)
+				first := receive(t, in)
+				second := receive(t, in)
 				go end(s, cancel)
 				<-first.Context().Done()
 				<-second.Context().Done()
@@ -131,7 +133,8 @@ func TestA20_ClosingSubscriber(t *testing.T) {
 // declares the queue again and resumes.
 func TestA11_CancelledConsumerIsNoMessage(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	queue := topic()
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
@@ -156,7 +159,8 @@ func TestA11_CancelledConsumerIsNoMessage(t *testing.T) {
 func TestA19_SubscriberReconnects(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	proxy, through := proxytest.NewURL(t, url)
-	channel, queue := bare(t, url), topic()
+	channel := bare(t, url)
+	queue := topic()
 	declare(t, channel, queue)
 	fill(t, channel, queue, 3)
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(through), InFlight: 3})
@@ -192,7 +196,8 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 // D6: an error from a custom marshaler does not cause a redelivery loop.
 func TestD6_MarshalerThatFails(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	queue := topic()
 	declare(t, channel, queue)
 	fill(t, channel, queue, 2)
 	cfg.Marshaler = failing{rabbitmq.Marshaler{}}
@@ -218,7 +223,8 @@ func (f failing) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 // A14: Subscribe fails if the queue cannot be declared or consumed. The error names the topic and the queue.
 func TestA14_SubscribeFailsAtTheStart(t *testing.T) {
 	cfg := queueConfig(t)
-	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	queue := topic()
 	_, err := channel.QueueDeclare(queue, false, true, false, false, nil) // conflicts with the configuration
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
@@ -240,7 +246,8 @@ func TestNackRequeuesOrDeadLetters(t *testing.T) {
 	for _, noRequeue := range []bool{false, true} {
 		cfg := queueConfig(t)
 		cfg.Consume.NoRequeueOnNack = noRequeue
-		channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+		channel := bare(t, cfg.Connection.AmqpURI)
+		queue := topic()
 		declare(t, channel, queue)
 		fill(t, channel, queue, 1)
 		s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})

@@ -30,7 +30,8 @@ func TestB15_ConsumerTimeoutReturnsAllMessagesInOrder(t *testing.T) {
 		return version43{conn}, err
 	}}
 	log := testlog.New()
-	q.logger, q.cfg.Consume.Arguments = log, amqp.Table{"x-consumer-timeout": 1000}
+	q.logger = log
+	q.cfg.Consume.Arguments = amqp.Table{"x-consumer-timeout": 1000}
 	_, active := q.subscribe()
 	q.cfg.Consume.Arguments = nil
 	_, standby := q.subscribe()

@@ -37,9 +37,12 @@ func (s sealed) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 // unreading runs a router whose subscriber uses a sealed marshaler. The handler reports each message on handled.
 func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broken *atomic.Bool, handled chan string, log *testlog.Logger, stop func()) {
 	cfg := queueConfig(t)
-	channel, queue := bare(t, cfg.Connection.AmqpURI), topic()
+	channel := bare(t, cfg.Connection.AmqpURI)
+	queue := topic()
 	declare(t, channel, queue)
-	broken, handled, log = new(atomic.Bool), make(chan string, 10), testlog.New()
+	log = testlog.New()
+	broken = new(atomic.Bool)
+	handled = make(chan string, 10)
 	cfg.Marshaler = sealed{broken: broken}
 	work := uow.NewMemory()
 	settings := router.Config{UnitOfWork: work, Inbox: inboxstore.NewMemory(work)}

@@ -28,7 +28,8 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 			_, err := s.db.Exec(`CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1.2); RETURN NULL; END';
 				CREATE TRIGGER delay BEFORE INSERT ON inbox_failures EXECUTE FUNCTION delay()`)
 			require.NoError(t, err)
-			s.before, s.config.Retry = takes(2*timeout), retry
+			s.before = takes(2 * timeout)
+			s.config.Retry = retry
 			s.start()
 			s.stage("", "slow")
 			return s
@@ -42,7 +43,7 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 		t.Run("with backoff", func(t *testing.T) {
 			s := start(t, router.Retry{Pauses: []time.Duration{time.Hour}})
 			s.await("a redelivery during the backoff", func() bool {
-				return s.earlyRedeliveries() >= 2 || s.stored(`state <> 'processed'`) == 1 && s.left(t, s.subscription) == 0
+				return s.earlyRedeliveries() >= 2 || (s.stored(`state <> 'processed'`) == 1 && s.left(t, s.subscription) == 0)
 			})
 			assert.Equal(t, 1, s.runsOf("slow"))
 		})
@@ -50,7 +51,7 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 			s := start(t, router.Retry{Pauses: []time.Duration{time.Hour}})
 			s.start()
 			s.await("a redelivery during the backoff", func() bool {
-				return s.earlyRedeliveries() >= 2 || s.stored(`state <> 'processed'`) == 1 && s.left(t, s.subscription) == 0
+				return s.earlyRedeliveries() >= 2 || (s.stored(`state <> 'processed'`) == 1 && s.left(t, s.subscription) == 0)
 			})
 			assert.LessOrEqual(t, s.runsOf("slow"), 2, "each process runs the handler at most once")
 			assert.Zero(t, s.stored(`state = 'dead'`), "an early run is not an attempt")

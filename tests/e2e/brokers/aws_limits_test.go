@@ -193,7 +193,8 @@ func hexInput(_ context.Context, url wmsqs.QueueURL, msg *types.Message) (*sqs.S
 
 func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 	t.Parallel()
-	cfg, name := motoConfig(servicetest.MotoURL(t)), watermill.NewULID()
+	cfg := motoConfig(servicetest.MotoURL(t))
+	name := watermill.NewULID()
 	require.NoError(t, createSQSQueue(t.Context(), cfg, name, time.Minute))
 	require.NoError(t, createSNSSubscription(t.Context(), cfg, motoAccount, name, billing, time.Minute))
 	_, err := sns.NewFromConfig(cfg).CreateTopic(t.Context(), &sns.CreateTopicInput{
@@ -209,7 +210,8 @@ func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 		require.NoError(t, err)
 		return publisher
 	}
-	binary, grouped := withPayload("\xc8"), withMetadata(8, "value")
+	binary := withPayload("\xc8")
+	grouped := withMetadata(8, "value")
 	grouped.Metadata.Set(wmsns.MessageGroupIdMetadataField, "group")
 	for _, c := range []struct {
 		publisher    message.Publisher

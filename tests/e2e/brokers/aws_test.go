@@ -48,7 +48,8 @@ func init() {
 	transports["sqs"] = standard
 
 	fifo := standard
-	fifo.suffix, fifo.ordering = ".fifo", fifoConfig
+	fifo.suffix = ".fifo"
+	fifo.ordering = fifoConfig
 	fifo.publisher = func(address string, logger watermill.LoggerAdapter) (message.Publisher, error) {
 		return newFIFOPublisher(motoConfig(address), logger)
 	}

@@ -115,7 +115,8 @@ func TestC6_OversizedCloudMessageFailsAlone(t *testing.T) {
 		big := withMetadata(1, strings.Repeat("x", 2000)) // too much for Pub/Sub
 		key := ""                                         // its client batches by key
 		if name != "pubsub" {
-			big.Payload, key = []byte(strings.Repeat("x", 300<<10)), "order"
+			big.Payload = []byte(strings.Repeat("x", 300<<10))
+			key = "order"
 		}
 		if strings.HasPrefix(name, "sqs") {
 			_, err := sqs.NewFromConfig(motoConfig(s.address)).SetQueueAttributes(t.Context(), &sqs.SetQueueAttributesInput{

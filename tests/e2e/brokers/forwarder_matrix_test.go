@@ -44,7 +44,8 @@ func outlastRejections(s *service, id string, healthy func(id string)) {
 		publisher, err := newPublisher(address, logger)
 		return failureCounter{publisher, id, &failures}, err
 	}
-	s.forwarder.MinRetry, s.forwarder.MaxRetry = 50*time.Millisecond, 200*time.Millisecond
+	s.forwarder.MinRetry = 50 * time.Millisecond
+	s.forwarder.MaxRetry = 200 * time.Millisecond
 	s.start()
 	sent := 0
 	s.await("ten failed publishes", func() bool {

@@ -216,7 +216,8 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 		for _, replicas := range []int{1, 2} {
 			start := func(t *testing.T, retry router.Retry) *service {
 				s := newService(t, name, transports[name].start(t), timeout, 4)
-				s.before, s.config.Retry = takes(timeout+ackTimeout), retry
+				s.before = takes(timeout + ackTimeout)
+				s.config.Retry = retry
 				for range replicas {
 					s.start()
 				}
@@ -256,7 +257,8 @@ func TestA6_HandlerThatOutlastsTheAckTimeoutRunsOnce(t *testing.T) {
 	t.Parallel()
 	onTransports(t, func(t *testing.T, name string) {
 		s := newService(t, name, transports[name].start(t), ackTimeout, 4)
-		s.before, s.config.Retry = alwaysSlow, router.Retry{MaxAttempts: 1}
+		s.before = alwaysSlow
+		s.config.Retry = router.Retry{MaxAttempts: 1}
 		s.start()
 		s.stage("", "slow")
 		s.await("the slow handler", func() bool { return s.runsOf("slow") > 0 })

@@ -59,7 +59,9 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 	run := func(t *testing.T, command string, args ...string) string {
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{command, "-modfile=" + filepath.Join(dir, "go.mod")}, args...)...)
 		var stderr strings.Builder
-		cmd.Dir, cmd.Env, cmd.Stderr = "..", append(os.Environ(), "GOWORK=off"), &stderr
+		cmd.Env = append(os.Environ(), "GOWORK=off")
+		cmd.Dir = ".."
+		cmd.Stderr = &stderr
 		out, err := cmd.Output()
 		if module, ok := strings.CutSuffix(args[0], "@upgrade"); ok && err != nil && strings.Contains(stderr.String(), path.Base(module)+"/@v/list: 403") {
 			t.Skip(testutil.NoVersionList + module + ", so only its version in go.mod is tested")

@@ -56,11 +56,14 @@ func TestA4_C5_TransportsSurviveKills(t *testing.T) {
 // processes are killed repeatedly with SIGKILL, and one handler call in ten fails after writing. Each consumer with an
 // inbox must end with one effect per order. The consumer without an inbox is the control: it must have duplicates.
 func exactlyOnce(t *testing.T, name string) {
-	orders, kills := 50, 2
+	orders := 50
+	kills := 2
 	if os.Getenv("WATERMILL_INBOX_FULL") != "" {
-		orders, kills = 400, 6
+		orders = 400
+		kills = 6
 	}
-	broker, processes := transports[name].start(t), 2
+	broker := transports[name].start(t)
+	processes := 2
 	dsn, db := newDatabase(t)
 	r := run{Transport: name, Address: broker.address, DSN: dsn, Name: strings.ToLower(watermill.NewULID())}
 	consumers := r.subscriptions()
@@ -110,11 +113,13 @@ func exactlyOnce(t *testing.T, name string) {
 		crew.stop(t)
 	}
 
-	double, lost := 0, 0
+	double := 0
+	lost := 0
 	for _, c := range consumers[:2] {
 		all := effects(t, db, c.group)
 		once := len(distinct(all))
-		double, lost = double+len(all)-once, lost+orders-once
+		double = double + len(all) - once
+		lost = lost + orders - once
 	}
 	without := effects(t, db, careless)
 	spared := len(without) - len(distinct(without))
@@ -186,10 +191,12 @@ func await(t *testing.T, c *crew, missing func() string) {
 	t.Helper()
 	look := time.NewTicker(100 * time.Millisecond)
 	defer look.Stop()
-	last, since := "", time.Now()
+	last := ""
+	since := time.Now()
 	for what := missing(); what != ""; what = missing() {
 		if what != last {
-			last, since = what, time.Now()
+			last = what
+			since = time.Now()
 		}
 		if time.Since(since) > patience {
 			c.end((*process).kill)

@@ -24,7 +24,9 @@ func TestF1_TransportsOutlastAPause(t *testing.T) {
 	running.Go(func() {
 		t.Run("sql with a Joiner", func(t *testing.T) {
 			s := newService(t, "sql", transports["sql"].start(t), ackTimeout, 2)
-			s.address, s.config.Joiner = s.dsn, joinSQL // the topic must be in the service's database
+			// the topic must be in the service's database
+			s.address = s.dsn
+			s.config.Joiner = joinSQL
 			s.prepare(t, s.subscription)
 			outlastPause(t, s)
 		})

@@ -91,7 +91,8 @@ func brokerOutage(s *service, b broker) {
 		// logs "name_not_registered", and the queue stops answering.
 		time.Sleep(10 * time.Second)
 	}
-	s.forwarder.MinRetry, s.forwarder.MaxRetry = 100*time.Millisecond, time.Second
+	s.forwarder.MinRetry = 100 * time.Millisecond
+	s.forwarder.MaxRetry = time.Second
 	s.before = func(*message.Message) error {
 		time.Sleep(50 * time.Millisecond) // keeps messages in flight when the broker stops
 		return nil

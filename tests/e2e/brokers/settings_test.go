@@ -59,7 +59,9 @@ func TestUnsafePublishersCauseWarnings(t *testing.T) {
 			require.NoError(t, err)
 			outbox := outboxstore.NewMemory(uow.NewMemory())
 			for _, p := range []message.Publisher{publisher, wrapped} {
-				forwarding, routing, deadLettering := testlog.New(), testlog.New(), testlog.New()
+				forwarding := testlog.New()
+				routing := testlog.New()
+				deadLettering := testlog.New()
 				_, err = outboxstore.NewForwarder(outbox, p, outboxstore.ForwarderConfig{Logger: forwarding})
 				require.NoError(t, err)
 				_, err = router.New(router.Config{Outbox: outbox, Publisher: p}, routing)
@@ -95,9 +97,12 @@ func TestUnsafePublishersCauseWarnings(t *testing.T) {
 		confirm, transactional bool
 		want                   []string
 	}{{false, false, []string{noConfirms}}, {true, false, nil}, {false, true, nil}} {
-		v2, v3 := amqpv2.NewDurablePubSubConfig("", nil), amqpv3.NewDurablePubSubConfig("", nil)
-		v2.Publish.ConfirmDelivery, v2.Publish.Transactional = test.confirm, test.transactional
-		v3.Publish.ConfirmDelivery, v3.Publish.Transactional = test.confirm, test.transactional
+		v2 := amqpv2.NewDurablePubSubConfig("", nil)
+		v3 := amqpv3.NewDurablePubSubConfig("", nil)
+		v2.Publish.ConfirmDelivery = test.confirm
+		v2.Publish.Transactional = test.transactional
+		v3.Publish.ConfirmDelivery = test.confirm
+		v3.Publish.Transactional = test.transactional
 		expect(test.want...)(amqpv2.NewPublisherWithConnection(v2, quiet, &amqpv2.ConnectionWrapper{}))
 		expect(test.want...)(amqpv3.NewPublisherWithConnection(v3, quiet, &amqpv3.ConnectionWrapper{}))
 	}
@@ -132,10 +137,12 @@ func TestUnsafeSubscribersCauseWarnings(t *testing.T) {
 
 	url = servicetest.AMQPURL(t)
 	quorum := map[string]any{"x-queue-type": "quorum"}
-	v2, v3 := amqpv2.NewDurableQueueConfig(url), amqpv3.NewDurableQueueConfig(url)
+	v2 := amqpv2.NewDurableQueueConfig(url)
+	v3 := amqpv3.NewDurableQueueConfig(url)
 	expect()(newAMQPSubscriber(url, billing, guardAMQP(quiet)))
 	expect()(amqpv3.NewSubscriber(v3, guardAMQP(quiet)))
-	v2.Queue.Arguments, v3.Queue.Arguments = quorum, quorum
+	v2.Queue.Arguments = quorum
+	v3.Queue.Arguments = quorum
 	expect(quorumHeaders)(amqpv2.NewSubscriber(v2, guardAMQP(quiet)))
 	expect(quorumHeaders)(amqpv3.NewSubscriber(v3, guardAMQP(quiet)))
 
@@ -151,7 +158,8 @@ func TestUnsafeSubscribersCauseWarnings(t *testing.T) {
 
 func TestRouterLogsTheWarningsOfASubscriber(t *testing.T) {
 	t.Parallel()
-	url, log := startNATS(t).address, testlog.New()
+	url := startNATS(t).address
+	log := testlog.New()
 	subscriber, err := wmnats.NewSubscriber(wmnats.SubscriberConfig{URL: url, JetStream: wmnats.JetStreamConfig{AutoProvision: true}}, quiet)
 	require.NoError(t, err)
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}, log)

@@ -63,7 +63,8 @@ func newNATSSubscriber(url, group string, ackTimeout time.Duration, logger water
 
 // Set router.Config.Forwarder.Classifier to outboxstore.ClassifierFunc(classifyNATS).
 func classifyNATS(err error) error {
-	tooLarge, notStored := &nats.APIError{ErrorCode: 10054}, &nats.APIError{ErrorCode: 10077}
+	tooLarge := &nats.APIError{ErrorCode: 10054}
+	notStored := &nats.APIError{ErrorCode: 10077}
 	switch {
 	case errors.Is(err, nats.ErrMaxPayload), errors.Is(err, tooLarge):
 		return outboxstore.ErrRejected

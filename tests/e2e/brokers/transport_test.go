@@ -72,11 +72,13 @@ func (tr transport) subscribe(s subscription, logger watermill.LoggerAdapter) (m
 // configure applies cfg and the setup's ordering to subscriber.
 func (tr transport) configure(subscriber message.Subscriber, cfg router.SubscriberConfig) message.Subscriber {
 	if tr.ordering.Ordered != router.Auto && cfg.EnableInbox != router.Off {
-		cfg.Ordered, cfg.OrderingKey = tr.ordering.Ordered, tr.ordering.OrderingKey
+		cfg.Ordered = tr.ordering.Ordered
+		cfg.OrderingKey = tr.ordering.OrderingKey
 		switch { // an OrderingKey requires a backoff
 		case cfg.OrderingKey == nil || cfg.Retry.Pauses != nil:
 		case cfg.Retry.MaxAttempts == 1: // one counted failure must still fail the scenario
-			cfg.Retry.MaxAttempts, cfg.Retry.Pauses = 0, []time.Duration{time.Hour}
+			cfg.Retry.MaxAttempts = 0
+			cfg.Retry.Pauses = []time.Duration{time.Hour}
 		case cfg.Retry.MaxAttempts > 1:
 			cfg.Retry.Pauses = []time.Duration{100 * time.Millisecond}
 		}

@@ -104,7 +104,8 @@ func TestWarning_SQLQueueLosesWhatItHasReadBehindAMessageThatIsNotAcked(t *testi
 	db, err := sql.Open("postgres", servicetest.PostgresDSN(t))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
-	schema, deadline := wmsql.PostgreSQLQueueSchema{}, 100*time.Millisecond
+	schema := wmsql.PostgreSQLQueueSchema{}
+	deadline := 100 * time.Millisecond
 	publisher, err := wmsql.NewPublisher(wmsql.BeginnerFromStdSQL(db), wmsql.PublisherConfig{SchemaAdapter: schema, AutoInitializeSchema: true}, nil)
 	require.NoError(t, err)
 	for _, id := range []string{"handled", "in work", "unseen"} {

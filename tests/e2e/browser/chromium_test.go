@@ -183,7 +183,8 @@ func press(keys string) chromedp.Action[chromedp.Void] {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
 		for _, key := range keys {
 			events := kb.Encode(key) // key down, an optional character event, key up
-			down, up := events[0], events[len(events)-1]
+			down := events[0]
+			up := events[len(events)-1]
 			if len(events) > 2 {
 				down.Text = events[1].Text
 			}

@@ -236,7 +236,8 @@ func TestE8_EnterReplaysNothing(t *testing.T) {
 	for after := int64(0); ; {
 		rows, err := s.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Limit: 1000, After: after})
 		require.NoError(t, err)
-		if total += len(rows); len(rows) < 1000 {
+		total += len(rows)
+		if len(rows) < 1000 {
 			break
 		}
 		after = rows[len(rows)-1].Seq

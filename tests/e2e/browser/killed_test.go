@@ -48,7 +48,8 @@ func TestE11_KilledServiceIsShown(t *testing.T) {
 		return
 	}
 	service := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
-	service.Env, service.Stdout = append(os.Environ(), variable+"="+dsn), os.Stderr
+	service.Env = append(os.Environ(), variable+"="+dsn)
+	service.Stdout = os.Stderr
 	require.NoError(t, service.Start())
 	t.Cleanup(func() { _ = service.Wait() })
 

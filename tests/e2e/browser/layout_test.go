@@ -25,13 +25,16 @@ func (p *person) lines(text string) int {
 func TestE8_OnlyLongNamesWrap(t *testing.T) {
 	s := newSite(t)
 	const consumer, topic = "send-confirmation", "orders_placed"
-	ulid, uuid, long := watermill.NewULID(), watermill.NewUUID(), strings.Repeat("x", 200)
+	ulid := watermill.NewULID()
+	uuid := watermill.NewUUID()
+	long := strings.Repeat("x", 200)
 	for _, dead := range []inbox.Dead{
 		{Consumer: consumer, Topic: topic, MessageID: ulid},
 		{Consumer: consumer, Topic: topic, MessageID: uuid},
 		{Consumer: long, Topic: long, MessageID: long},
 	} {
-		dead.Payload, dead.Error = []byte(long), strings.Repeat("the mail server is unavailable ", 6)
+		dead.Payload = []byte(long)
+		dead.Error = strings.Repeat("the mail server is unavailable ", 6)
 		require.NoError(t, s.inbox.Bury(t.Context(), dead))
 	}
 	p := start(t, s.url)

@@ -49,7 +49,8 @@ func (p *person) firstScreenShows(name string, texts ...string) {
 func TestE11_FirstScreenShowsTheIncident(t *testing.T) {
 	s := newSite(t)
 	s.addWaiting(t)
-	routers, consumers := activity.NewRouters(s.inbox.UnitOfWork()), manyConsumers()
+	routers := activity.NewRouters(s.inbox.UnitOfWork())
+	consumers := manyConsumers()
 	require.NoError(t, routers.Write(t.Context(), activity.Heartbeat{ID: "a", Name: script, Host: script, Consumers: consumers}, false))
 	_, err := s.db.Exec(`UPDATE inbox_schema_routers SET seen_at = seen_at - 31000000; UPDATE outbox_messages SET due_at = (unixepoch() - 600) * 1000000;
 		UPDATE inbox_stored SET finished_at = finished_at - 1000000 WHERE state = 'dead'`)
@@ -74,7 +75,8 @@ func (unreachable) Publish(string, ...*message.Message) error {
 // One of 20 consumers has a large backlog and many dead messages, and the outbox cannot publish.
 func TestE11_OverviewOfALargeIncident(t *testing.T) {
 	s := newSite(t)
-	work, consumers := s.inbox.UnitOfWork(), append(manyConsumers()[:18], "billing", "mailing")
+	work := s.inbox.UnitOfWork()
+	consumers := append(manyConsumers()[:18], "billing", "mailing")
 	_, err := s.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 24000)
 		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, rejections, last_error, due_at, finished_at)
 		SELECT 'billing', 'orders', 'incident-' || i, x'', '{}', iif(i % 2, 'dead', 'accepted'), i % 2, iif(i % 2, 'payment service is unavailable', NULL),

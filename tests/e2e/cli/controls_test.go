@@ -19,7 +19,8 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	db, dsn := fixture.OpenPostgresDSN(t)
 	role, roleDSN := fixture.RestrictedRole(t, db, dsn)
 	tool := buildCLI(t)
-	owner, service := tool.on(dsn), tool.on(roleDSN)
+	owner := tool.on(dsn)
+	service := tool.on(roleDSN)
 	run := func(tool cli, want int, line string) string {
 		t.Helper()
 		code, stdout, stderr := tool.run(t, strings.Fields(line)...)

@@ -31,7 +31,8 @@ FROM generate_series($2::int, $3::int) AS n`
 func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 	t.Parallel()
 	db, dsn := fixture.OpenPostgresDSN(t)
-	url, queue := servicetest.AMQPURL(t), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	queue := fixture.QueueName()
 	channel := fixture.AMQPChannel(t, url)
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)

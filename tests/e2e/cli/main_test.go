@@ -72,7 +72,8 @@ func (c cli) run(t *testing.T, args ...string) (code int, stdout, stderr string)
 	t.Helper()
 	var out, failures bytes.Buffer
 	cmd := c.command(t, args...)
-	cmd.Stdout, cmd.Stderr = &out, &failures
+	cmd.Stdout = &out
+	cmd.Stderr = &failures
 	err := cmd.Run()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {

@@ -83,7 +83,8 @@ func TestD3_CLIOnTablesOfAnotherTool(t *testing.T) {
 	t.Parallel()
 	for name, dsn := range map[string]string{"postgres": servicetest.PostgresDSN(t), "sqlite": "file:" + filepath.Join(t.TempDir(), "test.db")} {
 		t.Run(name, func(t *testing.T) {
-			driver, tool := name, buildCLI(t).on(dsn)
+			driver := name
+			tool := buildCLI(t).on(dsn)
 			db, err := sqlx.Open(driver, dsn)
 			require.NoError(t, err)
 			defer db.Close()

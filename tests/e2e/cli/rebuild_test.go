@@ -42,7 +42,8 @@ func newProjection(t *testing.T) projection {
 
 // runUntil runs the consumer until it has committed the offset and has those stored messages.
 func (p projection) runUntil(offset int64, want inboxstore.Stored, failures map[string]error) {
-	t, db := p.t, uow.Ambient(p.store.UnitOfWork())
+	t := p.t
+	db := uow.Ambient(p.store.UnitOfWork())
 	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: p.topic.Brokers, ConsumerGroup: p.topic.Name}, nil)
 	require.NoError(t, err)
 	r, err := router.New(router.Config{Inbox: p.store, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}, nil)
@@ -79,7 +80,8 @@ func (p projection) events() (events []string) {
 
 func TestF9_AdviceOfForgetRebuildsFromKafka(t *testing.T) {
 	t.Parallel()
-	p, events := newProjection(t), []string{"processed", "dead", "retrying", "blocked"}
+	p := newProjection(t)
+	events := []string{"processed", "dead", "retrying", "blocked"}
 	for _, event := range events {
 		p.topic.Produce(t, kgo.KeyStringRecord("order-1", event))
 	}

@@ -84,7 +84,8 @@ func failIfBad(msg *message.Message) error {
 
 func TestE10_EveryKindOfHandlerIsCounted(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		broker, in := historyBroker(t), s.inbox.(*inboxstore.Store)
+		broker := historyBroker(t)
+		in := s.inbox.(*inboxstore.Store)
 		r, err := router.New(router.Config{UnitOfWork: s.work, Inbox: in, EnableInbox: router.On}, nil)
 		require.NoError(t, err)
 		r.AddConsumerHandler("plain", "orders", router.Configure(broker, router.SubscriberConfig{Batch: 1}), failIfBad)

@@ -66,7 +66,8 @@ func attemptsFail(t *testing.T, s stores, id, cause string) {
 
 func TestE10_EachFailedDeliveryIsRecordedOnce(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		broker, in := historyBroker(t), s.inbox.(*inboxstore.Store)
+		broker := historyBroker(t)
+		in := s.inbox.(*inboxstore.Store)
 		r, err := router.New(router.Config{UnitOfWork: s.work, Inbox: in, EnableInbox: router.On}, nil)
 		require.NoError(t, err)
 		pauses := []time.Duration{time.Millisecond, time.Millisecond}

@@ -70,7 +70,8 @@ func (f bulkFixture) lines(query string) (lines []string) {
 	columns, err := rows.Columns()
 	require.NoError(f.t, err)
 	for rows.Next() {
-		dest, texts := make([]any, len(columns)), make([]string, len(columns))
+		dest := make([]any, len(columns))
+		texts := make([]string, len(columns))
 		for i := range dest {
 			dest[i] = new(sql.NullString)
 		}
@@ -102,7 +103,8 @@ func (f bulkFixture) addRandom(random *rand.Rand, n int) {
 			Consumer: pick("billing", "mail"), MessageID: fmt.Sprint("m-", random.IntN(n/2)), Tenant: pick("", "acme"),
 			IdempotencyKey: pick("", "shared", fmt.Sprint("k-", random.IntN(n/8))),
 		}
-		orderingKey, row := pick("", "a", "b"), fmt.Sprintf(" WHERE message_id = '%s' AND state = 'accepted'", key.MessageID)
+		orderingKey := pick("", "a", "b")
+		row := fmt.Sprintf(" WHERE message_id = '%s' AND state = 'accepted'", key.MessageID)
 		switch event := random.IntN(20); {
 		case event < 10:
 			f.postpone(key, orderingKey, rowformat.Origin{KeyConfirmed: event < 7, Invalid: pick("", "", "no ID")})
@@ -259,7 +261,8 @@ func TestB7_GiveUpOfAPageBesideADelivery(t *testing.T) {
 				for id, key := range map[string]string{"a": "a", "b": "shared", "c": "shared", "d": ""} {
 					f.postpone(inbox.Key{Consumer: "billing", MessageID: id, IdempotencyKey: key}, "", rowformat.Origin{KeyConfirmed: true})
 				}
-				seqs, done := f.seqs(), make(chan error, 1)
+				seqs := f.seqs()
+				done := make(chan error, 1)
 				err := f.work.Do(t.Context(), func(ctx context.Context) error {
 					_, err := store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: c.delivered, IdempotencyKey: "shared"})
 					require.NoError(t, err)
@@ -267,7 +270,7 @@ func TestB7_GiveUpOfAPageBesideADelivery(t *testing.T) {
 						_, err := store.GiveUp(t.Context(), seqs...)
 						done <- err
 					}()
-					require.Eventually(t, func() bool { return len(done) > 0 || !c.timesOut && len(f.lines(waiting)) > 0 }, time.Minute, 5*time.Millisecond)
+					require.Eventually(t, func() bool { return len(done) > 0 || (!c.timesOut && len(f.lines(waiting)) > 0) }, time.Minute, 5*time.Millisecond)
 					return c.result
 				})
 				require.ErrorIs(t, err, c.result)

@@ -26,8 +26,10 @@ func (f inboxFixture) acceptDuplicate(id string) (duplicate string) {
 
 func TestA2_F3_CancelCoversAnAcceptedDuplicate(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
-		duplicate, errRollback := f.acceptDuplicate("first"), errors.New("planned rollback")
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
+		duplicate := f.acceptDuplicate("first")
+		errRollback := errors.New("planned rollback")
 		require.ErrorIs(t, s.work.Do(ctx, func(ctx context.Context) error {
 			f.cancel(ctx, "first", true, inbox.StateCanceled)
 			return errRollback

@@ -19,7 +19,9 @@ func (limitedBroker) InFlight() int { return 1 }
 
 func TestF3_CancelAtTheInFlightLimitIsNoFailure(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
-		f, broker, log := newInboxFixture(t, s), newPauseBroker(1), watermill.NewCaptureLogger()
+		f := newInboxFixture(t, s)
+		broker := newPauseBroker(1)
+		log := watermill.NewCaptureLogger()
 		r, err := router.New(router.Config{Inbox: s.inbox}, log)
 		require.NoError(t, err)
 		var started startLog

@@ -85,7 +85,8 @@ func (f inboxFixture) aroundUnclaim(fn func(run func())) inboxFixture {
 // fixture has skipped the row.
 func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) inboxFixture {
 	return f.aroundUnclaim(func(run func()) {
-		locked, skipped := make(chan struct{}), make(chan struct{})
+		locked := make(chan struct{})
+		skipped := make(chan struct{})
 		var writer sync.WaitGroup
 		writer.Go(func() {
 			_, err := write(f.queueWith(func() {
@@ -107,7 +108,8 @@ func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) i
 
 func TestF3_WritesOfTheSubscriberDoNotMakeAChangeTooLate(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		renew := func(queue *outboxstore.Store, l outboxstore.Lease) (int, error) {
 			return queue.Renew(ctx, []outboxstore.Lease{l}, time.Hour)
 		}
@@ -131,7 +133,8 @@ func TestF3_WritesOfTheSubscriberDoNotMakeAChangeTooLate(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				f := f
-				f.t, f.consumer = t, name
+				f.t = t
+				f.consumer = name
 				interleave(f, f.claimUnstarted("canceled")).cancel(ctx, "canceled", true, inbox.StateCanceled)
 				interleave(f, f.claimUnstarted("moved")).reschedule(ctx, "moved", time.Now().Add(time.Hour), true, inbox.StateAccepted)
 				f.finding("canceled", inbox.StateCanceled)

@@ -30,7 +30,9 @@ import (
 // cancelInHandlers lets each message cancel a timeout with its own ID, in both stores. The message
 // "bad" then fails, which rolls back the transaction that it shares with the message "good".
 func cancelInHandlers(t *testing.T, s stores) {
-	f, o, ctx := newInboxFixture(t, s), newOutboxRig(t, s), t.Context()
+	f := newInboxFixture(t, s)
+	o := newOutboxRig(t, s)
+	ctx := t.Context()
 	cancel := func(ctx context.Context, id string) error {
 		in, inErr := f.store.Cancel(ctx, f.consumer, id)
 		out, outErr := o.Cancel(ctx, "orders", id)
@@ -50,7 +52,8 @@ func cancelInHandlers(t *testing.T, s stores) {
 	}
 	r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off, Retry: router.Retry{Tries: 1}}, nil)
 	require.NoError(t, err)
-	shared, batch := make(fake.Subscription), make(fake.Subscription)
+	shared := make(fake.Subscription)
+	batch := make(fake.Subscription)
 	r.AddConsumerHandler("shared", "paid", router.Configure(shared, router.SubscriberConfig{
 		Batch: 2, OnDead: func(ctx context.Context, _ inbox.Dead) error { return cancel(ctx, "hook") },
 	}), func(msg *message.Message) error { return cancel(msg.Context(), msg.UUID) })
@@ -98,7 +101,8 @@ func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {
 			require.NoError(t, errors.Join(migrate.Up(t.Context(), db, d), db.Close()))
 			config, err := pgxpool.ParseConfig(through)
 			require.NoError(t, err)
-			config.MaxConns, config.ConnConfig.DefaultQueryExecMode = 8, mode
+			config.MaxConns = 8
+			config.ConnConfig.DefaultQueryExecMode = mode
 			pool, err := pgxpool.NewWithConfig(t.Context(), config)
 			require.NoError(t, err)
 			t.Cleanup(pool.Close)
@@ -106,7 +110,8 @@ func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {
 			s := stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
 			cancelInHandlers(t, s)
 
-			f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+			f := newInboxFixture(t, s)
+			o := newOutboxRig(t, s)
 			f.postpone("retrying", "")
 			f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 6, Canceled: 3, Errors: 2})
 			require.Equal(t, inbox.EraseResult{Messages: 5, Canceled: 2}, o.erase(inbox.Erasure{Tenant: f.tenant}))

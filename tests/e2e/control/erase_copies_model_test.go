@@ -35,7 +35,7 @@ func (m *copiesModel) verdict(tenant string, in *modelMessage) string {
 	}
 	shared := sent(func(out *modelMessage) bool { return out.tenant != tenant })
 	same := sent(func(out *modelMessage) bool {
-		return out.tenant == tenant && !out.erased && out.payload == in.payload && (!shared && strings.HasPrefix(in.id, uuidPrefix) || out.topic == in.topic)
+		return out.tenant == tenant && !out.erased && out.payload == in.payload && ((!shared && strings.HasPrefix(in.id, uuidPrefix)) || out.topic == in.topic)
 	})
 	switch {
 	case in.erased:
@@ -44,7 +44,7 @@ func (m *copiesModel) verdict(tenant string, in *modelMessage) string {
 	case in.tenant == "" && same:
 		return "copy"
 	case same, sent(func(out *modelMessage) bool {
-		return out.tenant == tenant && (in.tenant == "" || out.erased && !shared)
+		return out.tenant == tenant && (in.tenant == "" || (out.erased && !shared))
 	}):
 		return "listed"
 	}
@@ -54,12 +54,15 @@ func (m *copiesModel) verdict(tenant string, in *modelMessage) string {
 // Two tenants send, receive and erase messages in random order. They share IDs and payloads.
 func TestF5_ErasureOfCopiesMatchesModel(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		random, verdicts := rand.New(rand.NewPCG(1, 2)), map[string]int{}
+		random := rand.New(rand.NewPCG(1, 2))
+		verdicts := map[string]int{}
 		pick := func(values ...string) string { return values[random.IntN(len(values))] }
-		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		f := newInboxFixture(t, s)
+		o := newOutboxRig(t, s)
 		for sequence := range 8 {
 			var m copiesModel
-			a, b := fmt.Sprint("a", sequence), fmt.Sprint("b", sequence)
+			a := fmt.Sprint("a", sequence)
+			b := fmt.Sprint("b", sequence)
 			for step := range 24 {
 				next := &modelMessage{topic: pick("orders", "invoices"), id: fmt.Sprint(pick(uuidPrefix+"a", uuidPrefix+"b", "z"), sequence), tenant: pick(a, b), payload: pick("p", "p", "q")}
 				switch {
@@ -79,7 +82,10 @@ func TestF5_ErasureOfCopiesMatchesModel(t *testing.T) {
 }
 
 func (m *copiesModel) receive(f inboxFixture, in *modelMessage, state string) {
-	f.consumer, f.tenant, f.secret, in.topic = in.consumer, in.tenant, in.payload, "orders"
+	f.consumer = in.consumer
+	f.tenant = in.tenant
+	f.secret = in.payload
+	in.topic = "orders"
 	switch state {
 	case "accepted":
 		f.accept(in.id, "", 0)
@@ -106,7 +112,8 @@ func (m *copiesModel) erase(f inboxFixture, tenant string, verdicts map[string]i
 	for _, in := range m.inbox {
 		verdict := m.verdict(tenant, in)
 		verdicts[verdict]++
-		if in.erased = in.erased || verdict == "own" || verdict == "copy"; verdict == "listed" {
+		in.erased = in.erased || verdict == "own" || verdict == "copy"
+		if verdict == "listed" {
 			listed = append(listed, erasure.Message{Consumer: in.consumer, MessageID: in.id})
 		}
 	}
@@ -123,7 +130,9 @@ func (m *copiesModel) erase(f inboxFixture, tenant string, verdicts map[string]i
 	for _, in := range m.inbox {
 		payloads := f.count(fmt.Sprintf("inbox_stored WHERE (consumer = '%s' OR consumer LIKE '%[1]s (%%') AND message_id = '%s' AND length(payload) > 0", in.consumer, in.id))
 		require.Equal(f.t, in.erased, payloads == 0, "%+v", in)
-		if f.consumer, f.tenant = in.consumer, in.tenant; in.erased {
+		f.consumer = in.consumer
+		f.tenant = in.tenant
+		if in.erased {
 			require.Equal(f.t, inbox.Duplicate, f.redeliver(in.id), "%+v", in)
 		}
 	}

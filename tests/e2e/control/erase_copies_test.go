@@ -16,7 +16,8 @@ import (
 
 func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		f := newInboxFixture(t, s)
+		o := newOutboxRig(t, s)
 		f.tenant = ""
 		send := func(tenant, topic string, ids ...string) {
 			for _, id := range ids {
@@ -38,8 +39,10 @@ func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 		f.fail("failing")
 		f.fail("recovered")
 		f.redeliver("recovered")
-		differs, named := f, f
-		differs.secret, named.tenant = "another producer's payload", "other"
+		differs := f
+		named := f
+		differs.secret = "another producer's payload"
+		named.tenant = "other"
 		differs.bury("differs")
 		named.bury("named")
 
@@ -73,7 +76,8 @@ func TestF5_ErasureIncludesInboxCopies(t *testing.T) {
 // Two producers that number their messages can send the same ID and payload on different topics.
 func TestF5_ErasureKeepsAnotherProducersMessage(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		f := newInboxFixture(t, s)
+		o := newOutboxRig(t, s)
 		f.tenant = ""
 		for _, c := range []struct {
 			id, payload string

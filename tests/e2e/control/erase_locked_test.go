@@ -23,7 +23,9 @@ func TestF5_ErasureReportsALockedMessageOutsideItsSnapshot(t *testing.T) {
 			onEngines(t, func(t *testing.T, s stores) {
 				s.work = s.work.WithIsolation(sql.LevelRepeatableRead)
 				s.inbox = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
-				f, running, locked := newInboxFixture(t, s), make(chan struct{}), make(chan struct{})
+				f := newInboxFixture(t, s)
+				running := make(chan struct{})
+				locked := make(chan struct{})
 				f.accept("closed", "", 0)
 				results := eraseAfter(f, func(context.Context) {
 					close(running)
@@ -47,7 +49,9 @@ func TestF5_ErasureAfterARescheduleExcludesARedelivery(t *testing.T) {
 	for name, first := range map[string]bool{"redelivery first": true, "erasure first": false} {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, func(t *testing.T, s stores) {
-				f, release, outcome := newInboxFixture(t, s), make(chan struct{}), make(chan inbox.Outcome, 1)
+				f := newInboxFixture(t, s)
+				release := make(chan struct{})
+				outcome := make(chan inbox.Outcome, 1)
 				f.postpone("order", "")
 				redeliver := func() {
 					go func() {

@@ -43,7 +43,8 @@ func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
 		f := newInboxFixture(t, s)
 		f.accept("first", "account", time.Hour)
 		other := f
-		other.tenant, other.secret = "other", "public"
+		other.tenant = "other"
+		other.secret = "public"
 		var envelopes []inboxstore.Envelope
 		for i := range later {
 			envelopes = append(envelopes, f.envelope(strconv.Itoa(i), "account", time.Time{}))

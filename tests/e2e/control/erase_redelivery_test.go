@@ -17,7 +17,8 @@ import (
 // A middleware rejects the redelivery before its tenant is known, and the redelivery replaces the dead message.
 func TestF5_RedeliveryKeepsTheTenantOfAMessageWithoutAKey(t *testing.T) {
 	withRealClock(t, func(t *testing.T, s stores) {
-		f, broker := newInboxFixture(t, s), make(fake.Subscription)
+		f := newInboxFixture(t, s)
+		broker := make(fake.Subscription)
 		r, err := router.New(router.Config{
 			Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off,
 			Retry: router.Retry{Tries: 1, Aside: router.On, Pauses: []time.Duration{time.Millisecond}},

@@ -69,7 +69,8 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 			return next(msg)
 		}
 	})
-	broker, calls := make(fake.Subscription), new(atomic.Int64)
+	broker := make(fake.Subscription)
+	calls = new(atomic.Int64)
 	r.AddConsumerHandler(f.consumer, "orders", router.Configure(broker, router.SubscriberConfig{
 		IdempotencyKey: func(msg *message.Message) (string, string) { return msg.Metadata["tenant"], "" },
 		Retry:          router.Retry{Tries: 1, Aside: router.On, Pauses: []time.Duration{time.Hour}},
@@ -89,7 +90,8 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 
 func TestF5_InboxEraseBehindARouter(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		send, calls := eraseRouter(f)
 		messages := [][2]string{{"dead", ""}, {"retrying", "retry"}, {"early", "early"}, {strings.Repeat("x", 300), ""}}
 		for _, m := range messages {
@@ -124,7 +126,8 @@ func TestF5_InboxEraseBehindARouter(t *testing.T) {
 // All messages arrive with one ID, under which the inbox counts their failures.
 func TestF5_InboxEraseWithChangedIDs(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		send, calls := eraseRouter(f)
 		send("acme", "shared", "id=1")
 		send("acme", "shared", "early")

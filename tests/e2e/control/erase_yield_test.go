@@ -40,7 +40,8 @@ func TestF5_HandlerDoesNotYieldToItsOwnLocks(t *testing.T) {
 		t.Run(wait.String(), func(t *testing.T) {
 			onEngines(t, func(t *testing.T, s stores) {
 				s.inbox = inboxstore.New(s.work, inboxstore.LockWait(wait))
-				f, locked := newInboxFixture(t, s), []string{"a reminder", "timeout"}
+				f := newInboxFixture(t, s)
+				locked := []string{"a reminder", "timeout"}
 				for _, id := range locked {
 					f.accept(id, "", time.Hour)
 				}

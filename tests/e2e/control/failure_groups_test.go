@@ -32,7 +32,9 @@ type groupingOutbox interface {
 
 func TestB9_CurrentAndEarlierGroupTextsSelectTheirMessages(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		ctx, in, out := t.Context(), s.inbox.(groupingInbox), s.outbox.(groupingOutbox)
+		ctx := t.Context()
+		in := s.inbox.(groupingInbox)
+		out := s.outbox.(groupingOutbox)
 		for i, text := range []string{
 			"provider answered 402", "provider answered 503", "provider answered 17", "no mailbox ann1@example.com", "no mailbox <Bob@example.org>",
 		} {

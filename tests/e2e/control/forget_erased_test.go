@@ -84,7 +84,8 @@ func TestF9_ErasedMessagesThatWereNeverStoredStaySkipped(t *testing.T) {
 
 func TestF9_ConcurrentErasuresMarkEveryPageOnce(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		const messages = 700 // more than a page
 		var keys []inbox.Key
 		for i, id := range pauseIDs(messages) {
@@ -135,7 +136,8 @@ func TestF9_MessageThatErasedItselfStaysSkipped(t *testing.T) {
 
 func TestF9_ProcessedCopyOfAnErasedOutboxMessageStaysSkipped(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		out := s.outbox.(*outboxstore.Store)
 		copied := inbox.Key{Consumer: f.consumer, MessageID: "0f8fad5b-d9cb-469f-a165-70867728950e"}
 		shared := inbox.Key{Consumer: f.consumer, MessageID: "7c9e6679-7425-40de-944b-e07fc1f90ae7"}

@@ -57,7 +57,9 @@ func (p *projection) add(ctx context.Context, id string) error {
 func (p *projection) take() (ids []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if ids, p.ids = p.ids, nil; p.db == nil {
+	ids = p.ids
+	p.ids = nil
+	if p.db == nil {
 		return ids
 	}
 	rows, err := p.db.Query("SELECT id FROM projection")
@@ -75,7 +77,9 @@ func (p *projection) take() (ids []string) {
 
 func TestF9_ProjectionIsRebuilt(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		f, view, output := newInboxFixture(t, s), newProjection(t, s), &fake.Publisher{}
+		f := newInboxFixture(t, s)
+		view := newProjection(t, s)
+		output := &fake.Publisher{}
 		f.consumer = "shop/timeline"
 		var mails pauseRuns
 		events := pauseIDs(5)

@@ -67,7 +67,8 @@ func (f inboxFixture) heartbeat() {
 
 func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		messages, stop := f.subscribe()
 		for _, id := range []string{"accepted", "erased-later"} {
 			f.accept(id, "", 0)
@@ -160,7 +161,9 @@ func TestF9_ForgetWaitsForANewPause(t *testing.T) {
 func TestF9_ForgetWaitsForARunningHandler(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
-		started, release, handled := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+		started := make(chan struct{})
+		release := make(chan struct{})
+		handled := make(chan error, 1)
 		go func() {
 			_, err := f.deliver(t.Context(), f.key("slow"), func(context.Context) error { close(started); <-release; return nil })
 			handled <- err
@@ -197,7 +200,8 @@ func TestF9_ForgetFailsWhileAMessageIsLeased(t *testing.T) {
 
 func TestF9_ForgetStopsIfTheConsumerStarts(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		const chunk = 1000
 		var keys []inbox.Key
 		for _, id := range pauseIDs(3*chunk + 1) {
@@ -236,8 +240,10 @@ func TestF9_ForgetStopsIfTheConsumerStarts(t *testing.T) {
 
 func TestF9_ForgetReportsTheRecordsOfAFormerName(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		former, ctx := newInboxFixture(t, s), t.Context()
-		current, store := former, s.inbox.(*inboxstore.Store)
+		former := newInboxFixture(t, s)
+		ctx := t.Context()
+		current := former
+		store := s.inbox.(*inboxstore.Store)
 		current.consumer = "shop/billing"
 		former.redeliver("old")
 		former.accept("canceled", "", time.Hour)

@@ -62,7 +62,8 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 			dsn, grantNew := optionalRole(t, d)
 			grantNew(optionalAll)
 			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 5))
-			work, log := optionalWork(t, d, dsn), testlog.New()
+			work := optionalWork(t, d, dsn)
+			log := testlog.New()
 			start := func() (stop func()) {
 				store := inboxstore.New(work)
 				r, err := router.New(router.Config{Inbox: store, EnableInbox: router.On, Strict: true, Service: "shop", Name: "eu"}, log)

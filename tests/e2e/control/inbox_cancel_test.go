@@ -21,7 +21,8 @@ import (
 
 func TestF3_InboxCancelInEveryState(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		messages, stop := f.subscribe()
 		f.accept("processed", "", 0)
 		f.process(messages, "processed")
@@ -126,7 +127,8 @@ func TestF3_InboxCancelInJoinedTransaction(t *testing.T) {
 
 func TestF3_InboxChangeKeepsOrderAndWakes(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		messages, _ := f.subscribe()
 		f.postpone("first", "order-1")
 		f.accept("second", "order-1", time.Hour)
@@ -150,7 +152,8 @@ func TestF3_InboxChangeKeepsOrderAndWakes(t *testing.T) {
 // SQLite's clock lags by up to a millisecond, and many rounds claim within that time.
 func TestF3_RescheduleToNowIsDueImmediately(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		f := newInboxFixture(t, s)
+		o := newOutboxRig(t, s)
 		messages, _ := f.subscribe()
 		for i := range 30 {
 			later := outboxEnvelope(fmt.Sprint("m", i))
@@ -248,7 +251,9 @@ func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
 
 func TestF3_F5_InboxFormerNames(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		old, renamed, ctx := newInboxFixture(t, s), newInboxFixture(t, s), t.Context()
+		old := newInboxFixture(t, s)
+		renamed := newInboxFixture(t, s)
+		ctx := t.Context()
 		renamed.consumer = "shop/billing"
 		old.redeliver("processed")
 		old.accept("pending", "", 0)
@@ -320,7 +325,8 @@ func TestF3_InboxPurgeDeletesMarks(t *testing.T) {
 
 func TestF3_F5_InboxInvalidArguments(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
-		store, ctx := newInboxFixture(t, s).store, t.Context()
+		store := newInboxFixture(t, s).store
+		ctx := t.Context()
 		_, err := store.Cancel(ctx, "", strings.Repeat("x", 256))
 		require.ErrorContains(t, err, "consumer name is empty")
 		require.ErrorContains(t, err, "255")
@@ -339,7 +345,8 @@ func TestF7_InboxCancelAndEraseNeedTheMigration(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			d := unmigrated(t, engine)
-			f, ctx := newInboxFixture(t, storesOf(d)), t.Context()
+			f := newInboxFixture(t, storesOf(d))
+			ctx := t.Context()
 			messages, _ := f.subscribe()
 			f.accept("processed", "", 0)
 			f.process(messages, "processed")

@@ -46,7 +46,8 @@ func (f inboxFixture) dumpTable(table string) (lines []string) {
 	columns, err := rows.Columns()
 	require.NoError(f.t, err)
 	for rows.Next() {
-		values, dest := make([]sql.NullString, len(columns)), make([]any, len(columns))
+		values := make([]sql.NullString, len(columns))
+		dest := make([]any, len(columns))
 		for i := range values {
 			dest[i] = &values[i]
 		}
@@ -83,7 +84,9 @@ func (f inboxFixture) fillEveryState() (ids []string) {
 	f.accept(canceled, "", 0)
 	f.cancel(f.t.Context(), canceled, true, inbox.StateCanceled)
 
-	superseded, unknown := id("superseded"), f // only the inbox row has the tenant
+	// only the inbox row has the tenant
+	superseded := id("superseded")
+	unknown := f
 	unknown.tenant = ""
 	unknown.bury(superseded)
 	unknown.fail(superseded)
@@ -100,14 +103,19 @@ func TestF5_InboxEraseByID(t *testing.T) {
 }
 
 func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
-	f, other, ctx := newInboxFixture(t, s), newInboxFixture(t, s), t.Context()
-	other.consumer, other.tenant, other.secret = "stock", "globex", "KEEP-0815"
+	f := newInboxFixture(t, s)
+	other := newInboxFixture(t, s)
+	ctx := t.Context()
+	other.consumer = "stock"
+	other.tenant = "globex"
+	other.secret = "KEEP-0815"
 	ids := f.fillEveryState()
 	other.bury("globex-dead")
 	other.postpone("globex-retrying", other.secret)
 	other.consumer = f.consumer
 	other.accept("globex-neighbor", "", time.Hour)
-	kept, all := f.dump(other.tenant), f.dump("")
+	kept := f.dump(other.tenant)
+	all := f.dump("")
 	require.Equal(t, s.db != nil, len(f.dump(f.secret)) > 0)
 
 	erasures := []inbox.Erasure{{Tenant: f.tenant}}
@@ -165,8 +173,11 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 
 func TestF5_InboxEraseSelectsNarrowly(t *testing.T) {
 	cancelOnStores(t, func(t *testing.T, s stores) {
-		f, stock, globex := newInboxFixture(t, s), newInboxFixture(t, s), newInboxFixture(t, s)
-		stock.consumer, globex.tenant = "stock", "globex"
+		f := newInboxFixture(t, s)
+		stock := newInboxFixture(t, s)
+		globex := newInboxFixture(t, s)
+		stock.consumer = "stock"
+		globex.tenant = "globex"
 		f.accept("shared", "", 0)
 		stock.accept("shared", "", 0)
 		f.erase(inbox.Erasure{MessageID: "shared", Tenant: "globex"}, inbox.EraseResult{})
@@ -289,8 +300,10 @@ func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
 // The ID's history has two tenants, so the message that its broker retries may belong to either.
 func TestF5_InboxEraseKeepsAMessageOfUnknownTenant(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		f, globex := newInboxFixture(t, s), newInboxFixture(t, s)
-		globex.tenant, globex.secret = "globex", "KEEP-0815"
+		f := newInboxFixture(t, s)
+		globex := newInboxFixture(t, s)
+		globex.tenant = "globex"
+		globex.secret = "KEEP-0815"
 		f.bury("reused")
 		f.exec("DELETE FROM inbox_stored") // as a discard would
 		_, _, err := f.store.Postpone(t.Context(), inbox.Postponed{Key: globex.key("reused"), Error: globex.secret}, func(int) time.Duration { return 0 })

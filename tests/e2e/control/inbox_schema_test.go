@@ -21,7 +21,8 @@ import (
 // The tenant's schema lacks migration 3, so its search_path finds the marks of another inbox.
 func TestF7_InboxLeavesTheMarksOfAnotherSchemaAlone(t *testing.T) {
 	t.Parallel()
-	s, ctx := storesOf(databases.Fresh(t, "postgres")), t.Context()
+	s := storesOf(databases.Fresh(t, "postgres"))
+	ctx := t.Context()
 	var home string
 	require.NoError(t, s.db.QueryRowContext(ctx, "SELECT current_schema()").Scan(&home))
 	tenant := home + "_tenant"

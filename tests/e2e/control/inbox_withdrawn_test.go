@@ -56,7 +56,8 @@ func (f inboxFixture) purgeAll(keep inboxstore.Retention) {
 
 func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		f, ctx := newInboxFixture(t, s), t.Context()
+		f := newInboxFixture(t, s)
+		ctx := t.Context()
 		f.accept("accepted", f.secret, time.Hour)
 		f.postpone("retrying", f.secret)
 		f.bury("dead")
@@ -125,7 +126,8 @@ func TestF5_ErasingADeadMessageLeavesItsKeyFree(t *testing.T) {
 // withdrawClaimed lets the only worker hold a message while the subscriber claims others. It then
 // cancels, reschedules and erases them. started returns the messages that reached the handler.
 func withdrawClaimed(f inboxFixture, holding <-chan struct{}, release func(), started func() []string) {
-	t, ctx := f.t, f.t.Context()
+	t := f.t
+	ctx := f.t.Context()
 	f.accept("first", "", 0) // shows the subscriber whether the handler has the inbox middlewares
 	f.awaitState("first", inbox.StateHandled)
 	f.accept("busy", "", 0)
@@ -185,7 +187,8 @@ func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 			withRealClock(t, func(t *testing.T, s stores) {
 				f := newInboxFixture(t, s)
 				var started startLog
-				holding, released := make(chan struct{}), make(chan struct{})
+				holding := make(chan struct{})
+				released := make(chan struct{})
 				release := sync.OnceFunc(func() { close(released) })
 				defer release()
 				// SQLite's only writer would block the test, so the worker waits before its transaction.
@@ -197,7 +200,8 @@ func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 					}
 				}
 				handle := func(msg *message.Message) error {
-					if started.add(msg.UUID); inHandler {
+					started.add(msg.UUID)
+					if inHandler {
 						if msg.UUID == "busy" {
 							result, err := f.store.Cancel(t.Context(), f.consumer, "busy")
 							assert.NoError(t, err)
@@ -268,7 +272,8 @@ func TestF5_ErasureEndsTheImmediateRetriesOfALeasedHandler(t *testing.T) {
 		require.NoError(t, err)
 		var started startLog
 		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(fake.Subscription), router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
-			if started.add(msg.UUID); msg.UUID == "last" {
+			started.add(msg.UUID)
+			if msg.UUID == "last" {
 				return nil
 			}
 			_, err := f.store.Erase(t.Context(), inbox.Erasure{MessageID: msg.UUID})
@@ -293,7 +298,8 @@ type closer struct {
 // newCloser starts the consumer. A message whose ID contains "retry" first fails once, and one whose
 // ID contains "dead" leaves the erasure to the dead hook.
 func newCloser(f inboxFixture, mode string) closer {
-	t, o := f.t, newOutboxRig(f.t, f.stores)
+	t := f.t
+	o := newOutboxRig(f.t, f.stores)
 	c := closer{inboxFixture: f, broker: make(fake.Subscription)}
 	c.eraseIn = func(ctx context.Context, tenant string) error {
 		_, err := f.store.Erase(ctx, inbox.Erasure{Tenant: tenant})
@@ -345,7 +351,8 @@ func newCloser(f inboxFixture, mode string) closer {
 // of returns the fixture of a tenant. The message that closes its account has the tenant as its ID.
 func (c closer) of(tenant string) inboxFixture {
 	f := c.inboxFixture
-	f.tenant, f.secret = tenant, "secret of "+tenant
+	f.tenant = tenant
+	f.secret = "secret of " + tenant
 	return f
 }
 
@@ -353,8 +360,10 @@ func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 	for _, mode := range []string{"transactional", "shared", "batch", "leased"} {
 		t.Run(mode, func(t *testing.T) {
 			withRealClock(t, func(t *testing.T, s stores) {
-				c, o := newCloser(newInboxFixture(t, s), mode), newOutboxRig(t, s)
-				accepted, sent := []string{"accepted 1", "accepted 2", "accepted 3", "accepted dead"}, []string{"first", "retry", "broker dead"}
+				c := newCloser(newInboxFixture(t, s), mode)
+				o := newOutboxRig(t, s)
+				accepted := []string{"accepted 1", "accepted 2", "accepted 3", "accepted dead"}
+				sent := []string{"first", "retry", "broker dead"}
 				tenants := append(accepted[:4:4], sent...)
 				for _, tenant := range tenants {
 					f := c.of(tenant)
@@ -425,10 +434,12 @@ func TestF5_SharedTransactionStartsNoHandlerAfterAnErasure(t *testing.T) {
 
 func TestF5_EraseAfterACancelInTheSameTransaction(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		f, o := newInboxFixture(t, s), newOutboxRig(t, s)
+		f := newInboxFixture(t, s)
+		o := newOutboxRig(t, s)
 		f.accept("timeout", "", time.Hour)
 		o.add(outboxPersonal("timeout", f.tenant, f.secret))
-		in, out := inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond)), outboxstore.New(s.work, outboxstore.LockWait(50*time.Millisecond))
+		in := inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
+		out := outboxstore.New(s.work, outboxstore.LockWait(50*time.Millisecond))
 		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 			f.cancel(ctx, "timeout", true, inbox.StateCanceled)
 			_, cancelErr := out.Cancel(ctx, "orders", "timeout")

@@ -33,7 +33,8 @@ func BenchmarkPages(b *testing.B) {
 	}
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		b.Run(engine, func(b *testing.B) {
-			d, now := databases.Fresh(b, engine), time.Now()
+			d := databases.Fresh(b, engine)
+			now := time.Now()
 			listsFill(b, d, rows, now)
 			fmt.Printf("%s: loaded in %s\n", engine, time.Since(now).Round(time.Second))
 			listsMeasure(b, d, now)
@@ -78,14 +79,19 @@ type listsKind struct {
 func (l listsLoader) messages(table string, rows int, kinds ...listsKind) (statements []string) {
 	add := func(format string, args ...any) { statements = append(statements, fmt.Sprintf(format, args...)) }
 	n := rows / len(kinds)
-	series, payload := l.series(n), `'{"text":"`+strings.Repeat("0", 200)+`"}'`
+	series := l.series(n)
+	payload := `'{"text":"` + strings.Repeat("0", 200) + `"}'`
 	if l.engine == "sqlite" {
 		payload = "CAST(" + payload + " AS BLOB)"
 	}
-	past, future := l.time(l.now.Add(-time.Hour), time.Hour/time.Duration(n)), l.time(l.now.Add(24*time.Hour), time.Hour/time.Duration(n))
+	past := l.time(l.now.Add(-time.Hour), time.Hour/time.Duration(n))
+	future := l.time(l.now.Add(24*time.Hour), time.Hour/time.Duration(n))
 	for k, kind := range kinds {
 		id := fmt.Sprintf("concat('%s-', 100000000 + i)", kind.id)
-		due, finished, column, queue := past, "NULL", "", ""
+		due := past
+		finished := "NULL"
+		column := ""
+		queue := ""
 		if kind.later {
 			due = future
 		}
@@ -93,7 +99,8 @@ func (l listsLoader) messages(table string, rows int, kinds ...listsKind) (state
 			finished = past
 		}
 		if kind.queue != "" {
-			column, queue = ", consumer", ", "+kind.queue
+			column = ", consumer"
+			queue = ", " + kind.queue
 		}
 		add(`INSERT INTO %s (seq, topic, message_id, payload, metadata, state, due_at, finished_at, last_error, rejections%s)
 			SELECT %d + i, 'orders', %s, %s, '{}', '%s', %s, %s, %s, %d%s FROM %s`,
@@ -150,9 +157,11 @@ func listsFill(t testing.TB, d *harness.Database, rows int, now time.Time) {
 		listsKind{id: "refused", state: "dead", failure: "concat('no exchange ', i)", rejections: 5},
 		listsKind{id: "scheduled", state: "pending", later: true})
 
-	prefix, analyze := "", "ANALYZE"
+	prefix := ""
+	analyze := "ANALYZE"
 	if d.Engine == "mariadb" {
-		prefix, analyze = "SET STATEMENT check_constraint_checks = 0 FOR ", "ANALYZE TABLE outbox_messages_ids, "+strings.Join(tables, ", ")
+		analyze = "ANALYZE TABLE outbox_messages_ids, " + strings.Join(tables, ", ")
+		prefix = "SET STATEMENT check_constraint_checks = 0 FOR "
 	}
 	var loading sync.WaitGroup
 	for _, statements := range [][]string{in, slices.Concat(out, l.activity("inbox", names...), l.activity("outbox", ""))} {

@@ -94,7 +94,9 @@ const listsLabels = `find\?id=([^"]+)">[^<]*</a>(?: <span class="state s-cancele
 
 func TestF3_F5_ConsoleLabelsCanceledAndErasedMessages(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		ctx, in, out := t.Context(), inboxstore.New(s.work), outboxstore.New(s.work)
+		ctx := t.Context()
+		in := inboxstore.New(s.work)
+		out := outboxstore.New(s.work)
 		for _, id := range []string{"done", "erased"} {
 			listsStore(t, s, id, "secret", time.Now().Add(-time.Minute))
 		}
@@ -152,7 +154,8 @@ func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			d := unmigrated(t, engine)
-			s, log := storesOf(d), testlog.New()
+			s := storesOf(d)
+			log := testlog.New()
 			listsStore(t, s, "a", "{}", time.Time{})
 			listsFinishAll(t, s)
 			site := newListsSite(t, s, func(cfg *console.Config) { cfg.Logger = log })

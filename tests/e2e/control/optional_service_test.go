@@ -98,7 +98,8 @@ func (s *optionalService) await(condition func() bool) {
 func (s *optionalService) requireWorking() {
 	t, ctx := s.t, s.t.Context()
 	s.rounds++
-	good, bad := fmt.Sprint("good", s.rounds), fmt.Sprint("bad", s.rounds)
+	good := fmt.Sprint("good", s.rounds)
+	bad := fmt.Sprint("bad", s.rounds)
 	require.NoError(t, s.input.Publish("orders", message.NewMessage(good, nil), message.NewMessage(bad, nil)))
 	topicAppend(t, s.stores, "invoices", "", bad)
 	s.await(func() bool {
@@ -164,7 +165,8 @@ func optionalRole(t *testing.T, d *harness.Database) (dsn string, grantNew func(
 		grant(optionalAll, "outbox_messages_ids", "outbox_messages_numbers", "inbox_stored_numbers")
 		cfg, err := mysql.ParseDSN(d.DSN)
 		require.NoError(t, err)
-		cfg.User, cfg.Passwd = role, ""
+		cfg.User = role
+		cfg.Passwd = ""
 		dsn = cfg.FormatDSN()
 	} else {
 		t.Cleanup(func() { exec("DROP OWNED BY " + role) })
@@ -262,7 +264,8 @@ func TestF7_ServiceWithACustomDialect(t *testing.T) {
 	t.Run("parts.sql of an earlier release", func(t *testing.T) {
 		testutil.Extended(t)
 		t.Parallel()
-		d, files := unmigrated(t, "postgres"), fstest.MapFS{}
+		d := unmigrated(t, "postgres")
+		files := fstest.MapFS{}
 		names, err := fs.Glob(d.Dialect.SQL, "*.sql")
 		require.NoError(t, err)
 		for _, name := range names {

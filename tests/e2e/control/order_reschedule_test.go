@@ -14,7 +14,9 @@ import (
 
 func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		a, started, proceed := newOrderApp(t, s), make(chan struct{}), make(chan struct{})
+		a := newOrderApp(t, s)
+		started := make(chan struct{})
+		proceed := make(chan struct{})
 		var envelopes []inboxstore.Envelope
 		for _, id := range []string{"running", "claimed"} {
 			envelopes = append(envelopes, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: "a"}})

@@ -74,7 +74,8 @@ func (a *orderApp) start(mode string) (stop func()) {
 	case "overtaking":
 		cfg.Ordered = router.Off
 	case "parallel keys":
-		subscriber, cfg.OrderingKey = concurrentBroker{shortHold{a.broker}}, func(msg *message.Message) string { return msg.UUID[:1] }
+		subscriber = concurrentBroker{shortHold{a.broker}}
+		cfg.OrderingKey = func(msg *message.Message) string { return msg.UUID[:1] }
 	}
 	return startPauseRouter(a.t, a.s, func(r *router.Router) {
 		r.AddConsumerHandler("billing", "orders", router.Configure(subscriber, cfg), a.handle)
@@ -112,7 +113,8 @@ func (a *orderApp) accept(id string, due time.Time) {
 
 func TestF1_PauseKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		a, ids := newOrderApp(t, s), pauseIDs(16)
+		a := newOrderApp(t, s)
+		ids := pauseIDs(16)
 		stop := a.start("overtaking")
 		a.broker.Send(ids[0])
 		a.await(t, 1)
@@ -150,7 +152,8 @@ func TestF1_PausedBacklogOvertakesFailedAndRescheduledMessages(t *testing.T) {
 
 func TestF1_ChainKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
-		a, ids := newOrderApp(t, s), pauseIDs(12)
+		a := newOrderApp(t, s)
+		ids := pauseIDs(12)
 		chain, err := middleware.Chain(middleware.ChainConfig{Inbox: s.inbox, Policy: middleware.RetryPolicy{Aside: true}})
 		require.NoError(t, err)
 		stored, err := inboxstore.NewSubscriber(a.store, inboxstore.SubscriberConfig{Consumer: "billing"})
@@ -267,7 +270,7 @@ func (a *orderApp) awaitReplayBlocked() {
 		var rows, keys int
 		const unclaimed = "SELECT count(*), count(DISTINCT ordering_key) FROM inbox_stored WHERE state = 'accepted'"
 		require.NoError(a.t, a.s.db.QueryRowContext(a.t.Context(), unclaimed).Scan(&rows, &keys))
-		return rows == 2 && keys == 1 || len(a.list()) > 0
+		return (rows == 2 && keys == 1) || len(a.list()) > 0
 	})
 }
 

@@ -98,7 +98,8 @@ func TestF3_OutboxCancelWithAnOldSnapshot(t *testing.T) {
 
 func TestF3_OutboxPurgeDeletesMarks(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		var seq int64
 		for i := range 12 {
 			seq = o.add(outboxEnvelope(fmt.Sprint(i)))
@@ -120,7 +121,8 @@ func TestF3_OutboxPurgeDeletesMarks(t *testing.T) {
 // On SQLite, a requeue can reuse the number of a deleted row.
 func TestF3_OutboxIgnoresTheMarkOfAnEarlierRow(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		dead := o.rejected(outboxEnvelope("requeued"), "refused", 1)
 		reused := o.add(outboxEnvelope("erased"))
 		o.erase(inbox.Erasure{MessageID: "erased"})
@@ -180,7 +182,8 @@ func TestF7_OutboxWithoutMarks(t *testing.T) {
 			t.Parallel()
 			d := unmigrated(t, engine)
 			s := storesOf(d)
-			o, ctx := newOutboxRig(t, s), t.Context()
+			o := newOutboxRig(t, s)
+			ctx := t.Context()
 			o.published(outboxEnvelope("published"))
 			require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error {
 				require.NoError(t, o.Stage(ctx, "orders", outboxEnvelope("published").Message, outboxEnvelope("pending").Message))

@@ -18,7 +18,8 @@ import (
 
 func TestF3_OutboxCancel(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		lane := outboxKeyed("order-1", "timeout", "next")
 		lane[0].DueAt, lane[0].Tenant, lane[0].IdempotencyKey = time.Now().Add(time.Hour), "acme", "key"
 		seq := o.add(lane...)
@@ -51,7 +52,8 @@ func TestF3_OutboxCancel(t *testing.T) {
 
 func TestF3_OutboxTooLateOnceTried(t *testing.T) {
 	cancelOnStores(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		o.published(outboxEnvelope("published"))
 		o.running(outboxEnvelope("running"))
 		o.rejected(outboxEnvelope("retrying"), "timeout", 5)
@@ -76,7 +78,8 @@ func TestF3_OutboxTooLateOnceTried(t *testing.T) {
 
 func TestF3_OutboxReleasedWithoutPublishStaysCancelable(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		o.add(append(outboxKeyed("order-1", "tried", "behind"), outboxEnvelope("delayed"))...)
 		broker := &outboxBroker{answer: func(string, int) error { return outboxstore.Busy(errors.New("the queue is full")) }}
 		f, err := outboxstore.NewForwarder(o.outboxOps, broker, outboxstore.ForwarderConfig{})
@@ -91,7 +94,8 @@ func TestF3_OutboxReleasedWithoutPublishStaysCancelable(t *testing.T) {
 
 func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
 	cancelOnStores(t, func(t *testing.T, s stores) {
-		o, later := newOutboxRig(t, s), time.Now().Add(time.Hour)
+		o := newOutboxRig(t, s)
+		later := time.Now().Add(time.Hour)
 		o.add(outboxEnvelope("a"), outboxEnvelope("b"))
 		require.ErrorIs(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 			require.Equal(t, outboxCanceled, o.cancel(ctx, "a"))
@@ -119,7 +123,8 @@ func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
 
 func TestF3_OutboxBufferedMessages(t *testing.T) {
 	cancelOnStores(t, func(t *testing.T, s stores) {
-		o, later := newOutboxRig(t, s), time.Now().Add(time.Hour).Truncate(time.Second)
+		o := newOutboxRig(t, s)
+		later := time.Now().Add(time.Hour).Truncate(time.Second)
 		o.published(outboxEnvelope("published"))
 		o.add(outboxEnvelope("stored"))
 		ctx, stage := o.Collect(t.Context())
@@ -152,7 +157,9 @@ func TestF3_OutboxBufferedMessages(t *testing.T) {
 
 func TestF3_OutboxReschedule(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		o, ctx, later := newOutboxRig(t, s), t.Context(), time.Now().Add(2*time.Hour).Truncate(time.Second)
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
+		later := time.Now().Add(2 * time.Hour).Truncate(time.Second)
 		delayed := outboxEnvelope("delayed")
 		delayed.Message.Metadata.Set("note", "<é>")
 		delay.Message(delayed.Message, delay.For(time.Hour))
@@ -183,7 +190,8 @@ func TestF3_OutboxReschedule(t *testing.T) {
 
 func TestF3_OutboxInvalidArguments(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		_, err := o.Cancel(ctx, "", strings.Repeat("x", 256))
 		require.ErrorContains(t, err, "the topic is empty")
 		require.ErrorContains(t, err, "the message ID ")

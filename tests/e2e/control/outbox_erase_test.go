@@ -73,7 +73,8 @@ func outboxDumpTable(t *testing.T, db *sql.DB, table string) (lines []string) {
 	columns, err := rows.Columns()
 	require.NoError(t, err)
 	for rows.Next() {
-		values, dest := make([]sql.NullString, len(columns)), make([]any, len(columns))
+		values := make([]sql.NullString, len(columns))
+		dest := make([]any, len(columns))
 		for i := range dest {
 			dest[i] = &values[i]
 		}
@@ -105,7 +106,8 @@ func outboxAttempt(t *testing.T, s stores, box, topic, id, tenant, text string) 
 
 func TestF5_OutboxEraseTenant(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		personal := func(id string) outboxstore.Envelope { return outboxPersonal(id, "acme", outboxMarker) }
 		failure := "refused " + outboxMarker + "\nfor " + outboxMarker
 		published := personal("published")
@@ -119,8 +121,10 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 		edited := o.rejected(personal("edited"), failure, 1)
 		_, err := o.Edit(ctx, edited, inbox.Edit{Payload: []byte("edited " + outboxMarker), By: "operator"})
 		require.NoError(t, err)
-		scheduled, behind := personal("scheduled"), outboxEnvelope("behind")
-		scheduled.DueAt, behind.OrderingKey = time.Now().Add(time.Hour), "shared"
+		scheduled := personal("scheduled")
+		behind := outboxEnvelope("behind")
+		scheduled.DueAt = time.Now().Add(time.Hour)
+		behind.OrderingKey = "shared"
 		scheduled.OrderingKey = "shared"
 		o.add(scheduled, behind, personal("canceled"))
 		o.cancel(ctx, "canceled")
@@ -168,7 +172,8 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 
 func TestF5_OutboxEraseByID(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		o, topics := newOutboxRig(t, s), []string{"orders", strings.Repeat("t", outboxstore.MaxTopic)}
+		o := newOutboxRig(t, s)
+		topics := []string{"orders", strings.Repeat("t", outboxstore.MaxTopic)}
 		for _, topic := range topics {
 			e := outboxPersonal("a", "acme", outboxMarker)
 			e.Topic = topic
@@ -200,7 +205,8 @@ func TestF5_OutboxEraseByID(t *testing.T) {
 // the scan take several chunks and transactions.
 func TestF5_OutboxEraseFollowsARequeuedRow(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		o.rejected(outboxPersonal("dead", "acme", outboxMarker), outboxMarker, 1)
 		requeue, err := s.db.BeginTx(ctx, nil)
 		require.NoError(t, err)

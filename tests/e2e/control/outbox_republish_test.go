@@ -12,7 +12,8 @@ import (
 
 func TestF8_RepublishSendsOnlyPublishedMessages(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		o, ctx := newOutboxRig(t, s), t.Context()
+		o := newOutboxRig(t, s)
+		ctx := t.Context()
 		for _, e := range outboxKeyed("k", "first", "erased", "second") {
 			o.published(e)
 		}
@@ -51,7 +52,8 @@ func TestF8_RepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		o.published(outboxEnvelope("m"))
-		seq, done := o.find("m")[0].Seq, make(chan error, 1)
+		seq := o.find("m")[0].Seq
+		done := make(chan error, 1)
 		var changed outboxstore.Changed
 		erasure, err := s.db.BeginTx(t.Context(), nil) // Erase would commit immediately
 		require.NoError(t, err)
@@ -75,7 +77,8 @@ func TestF8_RepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
 // A consumer that has lost a message needs it before the later messages of its ordering key.
 func TestF8_RepublishKeepsThePositionInTheOrderingKey(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		o, messages := newOutboxRig(t, s), outboxKeyed("k", "created", "paid", "timeout")
+		o := newOutboxRig(t, s)
+		messages := outboxKeyed("k", "created", "paid", "timeout")
 		messages[2].DueAt = time.Now().Add(time.Hour)
 		o.published(messages[0])
 		o.add(messages[1])
@@ -95,7 +98,8 @@ func TestF8_RepublishKeepsThePositionInTheOrderingKey(t *testing.T) {
 // A store remembers where the unfinished rows start, and another process cannot reset that position.
 func TestF8_RepublishedRowIsClaimedBehindTheScanPosition(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		o, messages := newOutboxRig(t, s), outboxKeyed("k", "created", "timeout")
+		o := newOutboxRig(t, s)
+		messages := outboxKeyed("k", "created", "timeout")
 		messages[1].DueAt = time.Now().Add(time.Hour)
 		o.published(messages[0])
 		o.add(messages[1])
@@ -115,7 +119,8 @@ func TestF8_RepublishedRowIsClaimedBehindTheScanPosition(t *testing.T) {
 
 func TestF8_RepublishRespectsLeases(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		o, store := newOutboxRig(t, s), outboxstore.New(s.work)
+		o := newOutboxRig(t, s)
+		store := outboxstore.New(s.work)
 		for _, e := range outboxKeyed("k", "created", "paid", "shipped") {
 			o.add(e)
 		}
@@ -124,7 +129,8 @@ func TestF8_RepublishRespectsLeases(t *testing.T) {
 			require.NoError(t, err)
 			var ids []string
 			for _, c := range claimed {
-				ids, leases = append(ids, c.Envelope.Message.UUID), append(leases, c.Lease)
+				ids = append(ids, c.Envelope.Message.UUID)
+				leases = append(leases, c.Lease)
 			}
 			require.Equal(t, want, ids)
 			return leases

@@ -21,7 +21,9 @@ import (
 
 // startHung runs an accepted message and a retry whose handler ignores its context, and waits for their log lines.
 func startHung(t *testing.T, s stores) (release func()) {
-	store, log, released := inboxstore.New(s.work), testlog.New(), make(chan struct{})
+	store := inboxstore.New(s.work)
+	log := testlog.New()
+	released := make(chan struct{})
 	_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("job-1", nil)}})
 	require.NoError(t, err)
 	_, _, err = store.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "job-2"}, UUID: "job-2", Topic: "orders", Error: "down"},

@@ -89,7 +89,8 @@ func TestF1_HandlersOfEveryKindObeyAPause(t *testing.T) {
 func TestF1_MessagesStoredDuringAPauseCanBeCanceledAndErased(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		var runs pauseRuns
-		broker, store := newPauseBroker(1), s.inbox.(inboxOperations)
+		broker := newPauseBroker(1)
+		store := s.inbox.(inboxOperations)
 		pauseBilling(t, s)
 		startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
 		broker.Send("canceled", "a", "erased", "b")

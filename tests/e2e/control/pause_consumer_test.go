@@ -26,7 +26,9 @@ import (
 func TestF1_PausedMessagesAreStoredAndKeepTheirOrder(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		var billing, shipping pauseRuns
-		orders, parcels, ids := newPauseBroker(1), newPauseBroker(1), pauseIDs(6)
+		orders := newPauseBroker(1)
+		parcels := newPauseBroker(1)
+		ids := pauseIDs(6)
 		pauseBilling(t, s)
 		orders.Send(ids[:4]...)
 		r := startPauseRouter(t, s, func(r *router.Router) {
@@ -75,7 +77,9 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 			inMemory(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
 				var failures atomic.Int64
-				broker, ids, paused := newPauseBroker(4), pauseIDs(4), make(chan struct{})
+				broker := newPauseBroker(4)
+				ids := pauseIDs(4)
+				paused := make(chan struct{})
 				record := func(msg *message.Message) error {
 					assert.Equal(t, msg.UUID+"!", string(msg.Payload), "the middleware's change applies once")
 					if name != "inbox off" && name != "batch handler" {
@@ -172,7 +176,8 @@ func TestF1_PauseStopsImmediateRetries(t *testing.T) {
 		broker := newPauseBroker(2)
 		startPauseRouter(t, s, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error {
-				if _ = runs.handle(msg); len(runs.list()) > 1 {
+				_ = runs.handle(msg)
+				if len(runs.list()) > 1 {
 					pauseFirstAttempt(t, msg)
 					return nil
 				}
@@ -201,7 +206,8 @@ func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
 		var runs pauseRuns
 		startPauseRouter(t, s, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", newPauseBroker(2), func(msg *message.Message) (err error) {
-				if pauseFirstAttempt(t, msg); msg.UUID == "1" {
+				pauseFirstAttempt(t, msg)
+				if msg.UUID == "1" {
 					_, err = s.inbox.Pause(msg.Context(), inbox.Pause{Name: "billing"})
 				}
 				return errors.Join(err, runs.handle(msg))
@@ -223,7 +229,8 @@ type pauseRemote struct {
 }
 
 func (p *pauseRemote) Pauses(context.Context) (list []inbox.Pause, _ error) {
-	if p.queries.Add(1); p.broken.Load() {
+	p.queries.Add(1)
+	if p.broken.Load() {
 		return nil, errors.New("connection refused")
 	}
 	if p.paused.Load() {
@@ -346,7 +353,8 @@ func TestF1_RoutertestDeliversAfterTheResume(t *testing.T) {
 func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
 	t.Parallel()
 	d := unmigrated(t, "sqlite")
-	s, broker := storesOf(d), newPauseBroker(1)
+	s := storesOf(d)
+	broker := newPauseBroker(1)
 	var runs pauseRuns
 	r := startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", broker, runs.handle) })
 	broker.Send("a")

@@ -21,7 +21,8 @@ func TestF1_UnknownSubscriberGetsNoNacks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, func(t *testing.T, s stores) {
 				var runs pauseRuns
-				broker, ids := newPauseBroker(1), pauseIDs(3)
+				broker := newPauseBroker(1)
+				ids := pauseIDs(3)
 				pauseBilling(t, s)
 				if subscriber := fake.SubscriberFunc(broker.Subscribe); name == "chain" {
 					startPauseChain(t, s, subscriber, "orders", middleware.RetryPolicy{}, runs.handle)

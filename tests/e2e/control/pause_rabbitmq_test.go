@@ -75,7 +75,8 @@ func (q *pauseQueue) state(t *testing.T) amqp.Queue {
 func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	d, q := databases.Fresh(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+	d := databases.Fresh(t, "postgres")
+	q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 	exec := func(statement string) time.Time {
 		_, err := d.ExecContext(t.Context(), statement)
 		require.NoError(t, err)
@@ -156,9 +157,11 @@ func TestF1_SingleActiveConsumerKeepsItsOrder(t *testing.T) {
 	for name, enable := range map[string]router.Switch{"inbox on": router.On, "inbox off": router.Off} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d, q := databases.Borrow(t, "postgres"), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
+			d := databases.Borrow(t, "postgres")
+			q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 			var runs pauseRuns
-			s, ids := storesOf(d), pauseIDs(12)
+			s := storesOf(d)
+			ids := pauseIDs(12)
 			for range 2 {
 				startPauseRouter(t, storesOf(d), func(r *router.Router) {
 					r.AddConsumerHandler("billing", q.name, router.Configure(q.subscriber(t, 1), router.SubscriberConfig{EnableInbox: enable}), runs.handle)
@@ -187,7 +190,8 @@ func TestF1_BacklogMovesToTheInboxIfTheSubscriberCannotStop(t *testing.T) {
 	for _, name := range []string{"package rabbitmq", "watermill-amqp"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-message-ttl": int64(600_000)})
+			s := storesOf(databases.Borrow(t, "postgres"))
+			q := newPauseQueue(t, amqp.Table{"x-message-ttl": int64(600_000)})
 			var subscriber message.Subscriber = q.subscriber(t, 2)
 			if name == "watermill-amqp" {
 				var err error
@@ -214,10 +218,12 @@ func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
 	for _, inFlight := range []int{1, 2} {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
-			s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+			s := storesOf(databases.Borrow(t, "postgres"))
+			q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 			q.cfg.Consume.NoRequeueOnNack = true
 			var runs pauseRuns
-			ids, subscriber := pauseIDs(6), q.subscriber(t, inFlight)
+			ids := pauseIDs(6)
+			subscriber := q.subscriber(t, inFlight)
 			pauseBilling(t, s)
 			q.send(t, ids...)
 			startPauseChain(t, s, subscriber, q.name, middleware.RetryPolicy{Hold: 100 * time.Millisecond}, runs.handle)
@@ -243,7 +249,8 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 	for _, inFlight := range []int{1, 3} {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
-			s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+			s := storesOf(databases.Borrow(t, "postgres"))
+			q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 			var conn atomic.Pointer[net.Conn]
 			q.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 				c, err := new(net.Dialer).DialContext(t.Context(), network, address)
@@ -288,7 +295,8 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 func TestF1_SuspendingUnderLoadReturnsNoMessage(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	s, q := storesOf(databases.Borrow(t, "postgres")), newPauseQueue(t, amqp.Table{"x-queue-type": "quorum"})
+	s := storesOf(databases.Borrow(t, "postgres"))
+	q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum"})
 	var batch []*message.Message
 	for _, id := range pauseIDs(600) {
 		batch = append(batch, message.NewMessage(id, nil))

@@ -24,7 +24,8 @@ func TestF1_ClassicQueueWithAStandbySurvivesAPause(t *testing.T) {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
 			q := newPauseQueue(t, amqp.Table{"x-queue-type": "classic", "x-single-active-consumer": true})
-			s, ids := storesOf(databases.Borrow(t, "postgres")), pauseIDs(30)
+			s := storesOf(databases.Borrow(t, "postgres"))
+			ids := pauseIDs(30)
 			var runs pauseRuns
 			start := func(consumer string) {
 				startPauseRouter(t, s, func(r *router.Router) {

@@ -130,8 +130,10 @@ func TestF4_ServiceDoesNotAdvanceAScheduleWithOtherTimes(t *testing.T) {
 // The fake clock starts at midnight. Each release runs until 01:30, and the next starts at 15:00.
 func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
 	daily := router.Recurring{Name: "job", Cron: "0 1 * * *", Topic: "jobs", CatchUp: 7}
-	later, elsewhere := daily, daily
-	later.Cron, elsewhere.Location = "0 2 * * *", time.FixedZone("", -3600)
+	later := daily
+	elsewhere := daily
+	later.Cron = "0 2 * * *"
+	elsewhere.Location = time.FixedZone("", -3600)
 	for name, c := range map[string]struct {
 		service  string
 		schedule router.Recurring

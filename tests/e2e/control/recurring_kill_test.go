@@ -46,7 +46,9 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 	}
 	start := func() (kill func()) {
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
-		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), recurringReplicaDSN+"="+d.DSN), os.Stderr, os.Stderr
+		cmd.Env = append(os.Environ(), recurringReplicaDSN+"="+d.DSN)
+		cmd.Stdout = os.Stderr
+		cmd.Stderr = os.Stderr
 		_, err := cmd.StdinPipe()
 		require.NoError(t, err)
 		require.NoError(t, cmd.Start())
@@ -63,7 +65,8 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 	}()
 	topicEventually(t, func() bool { return len(effects()) > 0 })
 
-	random, killed := rand.New(rand.NewPCG(44, 3)), 0
+	random := rand.New(rand.NewPCG(44, 3))
+	killed := 0
 	for range 8 {
 		// Kill just after a tick, while it is being appended, published or handled.
 		tick := time.Now().Truncate(time.Second).Add(time.Second)

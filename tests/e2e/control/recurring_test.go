@@ -87,7 +87,8 @@ func (f recurringFlaky) Stage(ctx context.Context, topic string, messages ...*me
 
 func TestF4_ReplicasSendEachTickOnce(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
-		r, began := newRecurringReplicas(t, s), time.Now()
+		r := newRecurringReplicas(t, s)
+		began := time.Now()
 		r.outbox = recurringFlaky{s.outbox, &atomic.Bool{}}
 		var stops []func()
 		for _, payload := range []string{"old", "old", "new"} {
@@ -128,7 +129,8 @@ func TestF4_MissedTicks(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inMemory(t, func(t *testing.T, s stores) {
-				r, schedule := newRecurringReplicas(t, s), router.Recurring{Name: "job", Cron: c.cron, Topic: "jobs", CatchUp: c.catchUp}
+				r := newRecurringReplicas(t, s)
+				schedule := router.Recurring{Name: "job", Cron: c.cron, Topic: "jobs", CatchUp: c.catchUp}
 				r.runFor(time.Second, schedule)
 				time.Sleep(c.outage)
 				r.runFor(time.Second, schedule)
@@ -179,7 +181,8 @@ func TestF4_ServicesHaveSeparateProgress(t *testing.T) {
 
 func TestF4_ConflictIsLoggedAndDoesNotBlockTheSchedule(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
-		r, schedule := newRecurringReplicas(t, s), router.Recurring{Name: "job", Cron: "* * * * *", Topic: "jobs", CatchUp: 3}
+		r := newRecurringReplicas(t, s)
+		schedule := router.Recurring{Name: "job", Cron: "* * * * *", Topic: "jobs", CatchUp: 3}
 		topicPause(t, s, "jobs") // keeps the rows in the outbox
 		r.runFor(time.Second, schedule)
 		stop := r.start("shipping", router.Recurring{Name: "job", Cron: "2 * * * *", Topic: "jobs", Payload: []byte("other")})

@@ -48,7 +48,9 @@ func (*classRig) Close() error { return nil }
 
 func (r *classRig) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
 	rejection := rejections[0]
-	r.delay, rejection.Delay, rejection.Hold = rejection.Delay, 0, false
+	r.delay = rejection.Delay
+	rejection.Delay = 0
+	rejection.Hold = false
 	if r.rebuild {
 		rejection = outboxstore.Rejection{Lease: rejection.Lease, Error: rejection.Error, Allowed: rejection.Allowed}
 	}
@@ -66,7 +68,8 @@ func (r *classRig) bad() (found inbox.Finding) {
 
 func (r *classRig) attempt(times int, result func() error) {
 	r.result = result
-	want, deadline := r.calls+times, time.Now().Add(time.Minute)
+	want := r.calls + times
+	deadline := time.Now().Add(time.Minute)
 	// A claim can start after the row, which only the next full scan then finds.
 	for r.calls < want && r.bad().State != inbox.StateDead {
 		require.True(r.o.t, time.Now().Before(deadline), "the message is not claimed")
@@ -117,7 +120,8 @@ func TestC6_SlowReadOfTheCountDoesNotUseUpRejections(t *testing.T) {
 
 func TestC6_F8_OperatorsResetBothCounts(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
-		r, store := newClassRig(t, s), outboxstore.New(s.work)
+		r := newClassRig(t, s)
+		store := outboxstore.New(s.work)
 		changed := func(c outboxstore.Changed, err error) {
 			require.NoError(t, err)
 			require.Equal(t, 1, c.Changed)

@@ -43,10 +43,13 @@ func (f inboxFixture) states(l inbox.Lookup) (states []string) {
 func TestB8_F5_ReusedRowsBelongToTheOriginalID(t *testing.T) {
 	cancelOnStores(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
-		audit, other := f, f
-		audit.consumer, other.secret = "audit", "KEPT"
+		audit := f
+		other := f
+		audit.consumer = "audit"
+		other.secret = "KEPT"
 		f.redeliver("m1")
-		first, second := f.buryReused(reusedID("m1", 1), "m1"), f.buryReused(reusedID("m1", 2), "a UUID that is not the ID")
+		first := f.buryReused(reusedID("m1", 1), "m1")
+		second := f.buryReused(reusedID("m1", 2), "a UUID that is not the ID")
 		audit.buryReused(first, "m1") // audit has no inbox row, as after a purge
 		foreign := other.buryReused(reusedID("m2", 1), "m1")
 
@@ -110,7 +113,8 @@ func TestF5_ErasureCountsMessagesWithAnUnknownTenant(t *testing.T) {
 		f := newInboxFixture(t, s)
 		fromBroker := func(id string, confirmed bool) context.Context {
 			details := delivery.Details{UUID: id}
-			details.Broker, details.KeyConfirmed = true, confirmed
+			details.Broker = true
+			details.KeyConfirmed = confirmed
 			return delivery.WithStoreOptions(t.Context(), details)
 		}
 		retry := func(key inbox.Key, confirmed bool) {

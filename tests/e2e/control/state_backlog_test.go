@@ -16,7 +16,8 @@ import (
 // storePaused pauses the consumer "billing", stores two messages without ordering keys, and stops
 // the router. The result finds the second message.
 func storePaused(t *testing.T, s stores, mode string) (second func() inbox.Finding) {
-	a, ids := newOrderApp(t, s), pauseIDs(3)
+	a := newOrderApp(t, s)
+	ids := pauseIDs(3)
 	stop := a.start(mode)
 	a.broker.Send(ids[0])
 	a.await(t, 1)

@@ -42,7 +42,8 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				require.Error(t, err, "without %s", privilege)
 				require.ErrorContains(t, err, "rejects control_tables_unusable")
 
-				cfg, log := strictConfig(optionalWork(t, d, dsn)), testlog.New()
+				cfg := strictConfig(optionalWork(t, d, dsn))
+				log := testlog.New()
 				cfg.Strict = false
 				r, newErr := router.New(cfg, log)
 				require.NoError(t, newErr)
@@ -75,7 +76,8 @@ func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 			cfg := strictConfig(storesOf(databases.Borrow(t, engine)).work)
 			r, err := router.New(cfg, nil)
 			require.NoError(t, err)
-			broker, handled := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil), make(chan string, 10)
+			broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
+			handled := make(chan string, 10)
 			r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 			stop := historyRun(t, r)
 			publish := func() {

@@ -52,7 +52,8 @@ func summaryItems(t *testing.T, s stores, kind summary.Kind) (found []summary.It
 }
 
 func summaryPage(t *testing.T, s stores, path string) string {
-	page, w := summaryConsole(t, s), httptest.NewRecorder()
+	page := summaryConsole(t, s)
+	w := httptest.NewRecorder()
 	page.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
 	require.Equal(t, http.StatusOK, w.Code, w.Body)
 	_, err := page.Summary(t.Context(), nil) // stops the sampling
@@ -247,7 +248,8 @@ func TestE11_StoppedForwarderIsReported(t *testing.T) {
 func TestE11_ForwardersWriteHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, publish := storesOf(databases.Fresh(t, "sqlite")), summaryBroker(func() error { return nil })
+		s := storesOf(databases.Fresh(t, "sqlite"))
+		publish := summaryBroker(func() error { return nil })
 		const oneLive = `Outbox</a></th>\s*<td[^>]*><span[^>]*>1 live`
 		kill := func(stop func()) {
 			stop()
@@ -273,7 +275,8 @@ func TestE11_ForwardersWriteHeartbeats(t *testing.T) {
 func TestE11_TimeoutsBeforeTheHandlerAreReported(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, broker := storesOf(databases.Fresh(t, "sqlite")), historyBroker(t)
+		s := storesOf(databases.Fresh(t, "sqlite"))
+		broker := historyBroker(t)
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On}, testlog.New())
 		require.NoError(t, err)
 		var slow atomic.Int64 // the number of deliveries that still wait too long

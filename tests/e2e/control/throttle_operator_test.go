@@ -63,7 +63,8 @@ func TestE11_ThrottledConsumerIsNotStuck(t *testing.T) {
 			{Limit: "running", Text: "Throttled by the total concurrency limit", Detail: "A message last started 1 h ago."},
 		} {
 			reach(want.Limit, 0)
-			want.Kind, want.Consumers = summary.Throttled, []string{"billing"}
+			want.Kind = summary.Throttled
+			want.Consumers = []string{"billing"}
 			require.Equal(t, []summary.Item{want}, summaryItems(t, s, summary.Throttled))
 		}
 		require.Regexp(t, `(?s)total concurrency limit.*started 1 h ago.*billing</a> <span class="state">throttled<`, summaryPage(t, s, "/"))

@@ -134,7 +134,9 @@ func TestF2_ClaimedRowsAreReleasedWithoutAnAttempt(t *testing.T) {
 		topicAppend(t, s, "orders", "k", "paused")
 		topicAppend(t, s, "mail", "k", "behind")
 		topicAppend(t, s, "orders", "", "unkeyed")
-		publishing, proceed, log := make(chan struct{}), make(chan struct{}), testlog.New()
+		publishing := make(chan struct{})
+		proceed := make(chan struct{})
+		log := testlog.New()
 		var calls atomic.Int32
 		broker := &fake.Publisher{Before: func(*message.Message) error {
 			if calls.Add(1) > 1 {
@@ -239,7 +241,8 @@ func TestF2_SlowPauseQueryIsNotRepeatedForEachMessage(t *testing.T) {
 
 func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
-		broker, reader := &fake.Publisher{}, sdkmetric.NewManualReader()
+		broker := &fake.Publisher{}
+		reader := sdkmetric.NewManualReader()
 		topicPause(t, s, "orders.eu")
 		for _, topic := range []string{"orders.eu", "orders.us", "mail"} {
 			topicAppend(t, s, topic, "", topic)
@@ -274,7 +277,9 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	t.Parallel()
 	d := unmigrated(t, "sqlite")
-	s, broker, log := storesOf(d), &fake.Publisher{}, testlog.New()
+	s := storesOf(d)
+	broker := &fake.Publisher{}
+	log := testlog.New()
 	r, err := router.New(router.Config{
 		Outbox: s.outbox, Publisher: broker, Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
 	}, log)

@@ -113,7 +113,8 @@ func measure(f *fixture, c condition, r *report) {
 	}
 
 	grow(history, small)
-	before, beforeCustom := f.run(operations), f.runWithCustomPlans(inHandlers)
+	before := f.run(operations)
+	beforeCustom := f.runWithCustomPlans(inHandlers)
 	grow(history, large)
 	r.compare(f.t, c.name, before, f.run(operations))
 	r.compare(f.t, c.name+"+custom_plans", beforeCustom, f.runWithCustomPlans(inHandlers))
@@ -158,7 +159,8 @@ func withoutIndexes(f *fixture) {
 	const size = 4 * page
 	check(migrate.BackTo(f.t.Context(), f.db, f.dialect, 4))
 	f.reverted = true
-	f.meter.count, f.meter.limits = nil, nil
+	f.meter.count = nil
+	f.meter.limits = nil
 	f.grow(history, size, neighbor, subject)
 	f.run(slices.DeleteFunc(slices.Clone(operations), func(o operation) bool { // these need migrations 6 to 8
 		return o.name == "heartbeat" || o.name == "expired leases" || o.name == "outbox: count unclassified errors"

@@ -142,11 +142,13 @@ func countSQLiteRow(tls *libc.TLS, handle uintptr) (interrupt int32) {
 // has no API for that, so the test calls the translated C function.
 func openSQLite(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error)) {
 	db := migrated(t, must(sql.Open("sqlite", dsn)), dialect.SQLite)
-	counter, tls := new(sqliteCounter), libc.NewTLS()
+	counter := new(sqliteCounter)
+	tls := libc.NewTLS()
 	t.Cleanup(tls.Close)
 	return db, func(tx *sql.Tx) (cost, error) {
 		conn := reflect.ValueOf(tx).Elem().FieldByName("dc").Elem().FieldByName("ci").Elem()
-		handle, callback := uintptr(conn.Elem().FieldByName("db").Uint()), countSQLiteRow
+		handle := uintptr(conn.Elem().FieldByName("db").Uint())
+		callback := countSQLiteRow
 		sqliteCounters.Store(handle, counter)
 		// The driver removes the handler whenever it begins a transaction.
 		sqlite3.Xsqlite3_progress_handler(tls, handle, stepsPerRow, *(*uintptr)(unsafe.Pointer(&callback)), handle)

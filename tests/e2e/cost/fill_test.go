@@ -89,8 +89,11 @@ func idPrefix(k kind, o owner) string {
 // insert adds one message for each row of source.
 func (f *fixture) insert(k kind, o owner, prefix, source string) {
 	// IDs are as long as UUIDs, so that a scan of an index reads a realistic number of buffers.
-	id, key := "CONCAT('"+prefix+"', padded)", "CONCAT('key-"+prefix+"', i)"
-	consumer, topic, due := quote(o.consumer), quote(o.topic), f.time(k.due)
+	id := "CONCAT('" + prefix + "', padded)"
+	key := "CONCAT('key-" + prefix + "', i)"
+	consumer := quote(o.consumer)
+	topic := quote(o.topic)
+	due := f.time(k.due)
 	finished := k.state == "done" || k.state == "dead"
 	add := func(table string, columns map[string]string) {
 		var names, values []string
@@ -121,7 +124,9 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 			row["lease_owner"], row["receipt"], row["lease_until"] = "'other'", "'token'", f.time(k.leaseEnd)
 		}
 		if k.failed {
-			row["last_error"], row["attempt"], row["rejections"] = "'status 503'", "1", "1"
+			row["last_error"] = "'status 503'"
+			row["attempt"] = "1"
+			row["rejections"] = "1"
 		}
 		last := f.lastSeq(box.table)
 		if f.name == mysql.name {
@@ -158,7 +163,8 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 	if k.state != "dead" && !k.retryQueue {
 		row := map[string]string{"consumer": consumer, "message_id": id, "idempotency_key": key, "state": "'a'", "recorded_at": f.time(past)}
 		if finished {
-			row["state"], row["recorded_at"] = "'p'", due
+			row["state"] = "'p'"
+			row["recorded_at"] = due
 		}
 		add("inbox_messages", row)
 		if f.name == mysql.name {

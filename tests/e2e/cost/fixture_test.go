@@ -46,7 +46,8 @@ func newFixture(t *testing.T, d database) *fixture {
 	f := &fixture{database: d, t: t, dsn: d.create(t), features: map[string]*optional.Feature{}, filled: map[string]int{}}
 	db, count := d.open(t, f.dsn)
 	withLabels, statements := labeled(d.dialect)
-	f.db, f.statements = db, statements
+	f.db = db
+	f.statements = statements
 	f.meter = &meter{Beginner: uow.SQL(db), count: count, limits: limits, costs: costs{}}
 	f.work = uow.New(f.meter, withLabels)
 	f.createNumbers(large)

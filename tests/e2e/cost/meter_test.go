@@ -70,7 +70,8 @@ type meter struct {
 func (m *meter) start(operation string, abort context.CancelFunc) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.operation, m.abort = operation, abort
+	m.operation = operation
+	m.abort = abort
 }
 
 // take returns the costs since the previous call.
@@ -90,7 +91,8 @@ func (m *meter) record(statement string, c cost) {
 	}
 	if u := (use{statement, m.operation}); u.operation != "" {
 		if statement == "fence.sql fence_one_restoring" { // it replaces fence_one in small tables, so the two are compared
-			m.costs[u], u.statement = cost{}, "fence.sql fence_one"
+			m.costs[u] = cost{}
+			u.statement = "fence.sql fence_one"
 		}
 		m.costs[u] = cost{max(m.costs[u].rows, c.rows), max(m.costs[u].buffers, c.buffers)}
 	}
@@ -140,7 +142,8 @@ func (c *meteredConn) next(statement string) {
 	if c.current != "" {
 		c.meter.record(c.current, cost{now.rows - c.before.rows, now.buffers - c.before.buffers})
 	}
-	c.current, c.before = statement, now
+	c.current = statement
+	c.before = now
 }
 
 // prepare starts the measurement of a statement and lowers its limits.

@@ -20,7 +20,8 @@ import (
 
 var inboxOperations = []operation{
 	{"inbox: deduplicate", func(ctx context.Context, f *fixture) {
-		keyed, plain := f.key(), inbox.Key{Consumer: subject.consumer, MessageID: f.id()}
+		keyed := f.key()
+		plain := inbox.Key{Consumer: subject.consumer, MessageID: f.id()}
 		sameKey := keyed
 		sameKey.MessageID = f.id()
 		f.transaction(ctx, func(ctx context.Context) {
@@ -79,7 +80,9 @@ var inboxOperations = []operation{
 		check(f.in.Forget(ctx, failure.Consumer, failure.MessageID))
 	}},
 	{"inbox: accept and handle", func(ctx context.Context, f *fixture) {
-		a, b, c := f.accepted(), f.accepted(), f.accepted()
+		a := f.accepted()
+		b := f.accepted()
+		c := f.accepted()
 		f.transaction(ctx, func(ctx context.Context) {
 			equal(inboxstore.Accepted, must(f.in.Accept(ctx, a))[0].Outcome)
 			equal(inboxstore.AlreadyAccepted, must(f.in.Accept(ctx, a))[0].Outcome)
@@ -158,7 +161,9 @@ var inboxOperations = []operation{
 		check(f.in.Bury(fromBroker(ctx), dead(f.key())))
 	}},
 	{"inbox: wait behind a retry", func(ctx context.Context, f *fixture) {
-		first, second, orderingKey := f.key(), f.key(), f.id()
+		first := f.key()
+		second := f.key()
+		orderingKey := f.id()
 		f.postpone(fromBroker(ctx), first, orderingKey)
 		kept, _, err := f.in.Behind(fromBroker(ctx), postponed(second, orderingKey))
 		check(err)
@@ -179,7 +184,9 @@ var inboxOperations = []operation{
 		}))
 	}},
 	{"inbox: check several messages", func(ctx context.Context, f *fixture) {
-		keys, ids := []string{subject.topic + "-blocked-"}, []string{} // that key's backlog grows
+		// that key's backlog grows
+		keys := []string{subject.topic + "-blocked-"}
+		ids := []string{}
 		for range page {
 			keys, ids = append(keys, f.id()), append(ids, f.id())
 		}
@@ -286,7 +293,8 @@ func (f *fixture) deliver(ctx context.Context, n int, handle func(context.Contex
 	subscriber := must(inboxstore.NewSubscriber(f.in, inboxstore.SubscriberConfig{Consumer: subject.consumer, Workers: n, Batch: page, Poll: time.Hour}))
 	defer subscriber.Close()
 	deliveries := must(subscriber.Subscribe(ctx, subject.topic))
-	messages, keys := make([]*message.Message, n), make([]inbox.Key, n)
+	messages := make([]*message.Message, n)
+	keys := make([]inbox.Key, n)
 	for i := range n {
 		messages[i] = <-deliveries
 		equal(true, messages[i] != nil)

@@ -51,7 +51,8 @@ var otherOperations = []operation{
 		f.statement(ctx, "expiries.sql back_off", fmt.Sprintf(`[{"seq": %d, "receipt": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
 	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
-		name, now := f.id(), time.Now().UnixMicro()
+		name := f.id()
+		now := time.Now().UnixMicro()
 		f.statement(ctx, "recurring.sql start", name, now)
 		f.statement(ctx, "recurring.sql progress", name)
 		f.statement(ctx, "recurring.sql advance", name, now+1, now+1)
@@ -59,7 +60,8 @@ var otherOperations = []operation{
 		f.statement(ctx, "recurring_definitions.sql definitions", name)
 	}},
 	{"rare statements", func(ctx context.Context, f *fixture) {
-		id, queue := f.id(), retryQueue(subject.consumer)
+		id := f.id()
+		queue := retryQueue(subject.consumer)
 		f.statement(ctx, "retry.sql merge_keys", queue, "topic", idle.topic)
 		f.statement(ctx, "retry.sql leave_backlog", queue, id, rowformat.BacklogKeyPrefix)
 		f.statement(ctx, "attempts.sql lock_leased", 1, "none")

@@ -11,7 +11,9 @@ import (
 
 var outboxOperations = []operation{
 	{"outbox: append and forward", func(ctx context.Context, f *fixture) {
-		a, b, c := f.envelope(), f.envelope(), f.envelope()
+		a := f.envelope()
+		b := f.envelope()
+		c := f.envelope()
 		f.transaction(ctx, func(ctx context.Context) {
 			equal(outboxstore.Enqueued, must(f.out.Append(ctx, a))[0].Outcome)
 			equal(outboxstore.AlreadyEnqueued, must(f.out.Append(ctx, a))[0].Outcome)
@@ -95,7 +97,8 @@ var outboxOperations = []operation{
 
 // forwardFiltered forwards two messages of the idle topic, one of which has an ordering key.
 func forwardFiltered(ctx context.Context, f *fixture, filter storage.TopicFilter) {
-	a, b := f.envelope(), f.envelope()
+	a := f.envelope()
+	b := f.envelope()
 	a.Topic, b.Topic, b.OrderingKey = idle.topic, idle.topic, f.id()
 	out := outboxstore.New(f.work) // a store waits between two searches for ordering keys
 	must(out.AppendOwn(ctx, a, b))

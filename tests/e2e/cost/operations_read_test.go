@@ -86,9 +86,11 @@ func listOutbox(state outboxstore.State) func(context.Context, *fixture) {
 // listInConsole runs one step of each list. The console itself continues for a fixed time, so its
 // statements would depend on the machine's speed.
 func listInConsole(ctx context.Context, f *fixture, o owner) {
-	first, last := time.Time{}.UnixMicro(), time.Now().AddDate(1, 0, 0).UnixMicro()
+	first := time.Time{}.UnixMicro()
+	last := time.Now().AddDate(1, 0, 0).UnixMicro()
 	for _, box := range []struct{ name, consumer, open, done string }{{"inbox", o.consumer, "accepted", "processed"}, {"outbox", "", "pending", "forwarded"}} {
-		open, finished := "console.sql "+box.name+"_open", "console.sql "+box.name+"_finished"
+		open := "console.sql " + box.name + "_open"
+		finished := "console.sql " + box.name + "_finished"
 		f.statement(ctx, open, box.open, box.consumer, o.topic, "", false, first, 0, page, rowformat.RetrySuffix)
 		f.statement(ctx, open, box.open, box.consumer, o.topic, "", true, first, 0, page, rowformat.RetrySuffix)
 		f.statement(ctx, open, "leased", box.consumer, o.topic, "", false, first, 0, page, rowformat.RetrySuffix)

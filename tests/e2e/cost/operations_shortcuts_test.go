@@ -13,7 +13,8 @@ import (
 // them by the clock and by its driver adapter.
 var shortcutOperations = []operation{
 	{"shortcuts: claim", func(ctx context.Context, f *fixture) {
-		out, stored := sqlrun.New(f.work, "outbox.sql"), sqlrun.New(f.work, "stored.sql")
+		out := sqlrun.New(f.work, "outbox.sql")
+		stored := sqlrun.New(f.work, "stored.sql")
 		const anyTime, noMark = -1 << 56, math.MinInt64
 		rolledBack(ctx, f, func(ctx context.Context) {
 			check(out.Run(ctx, "claimable", anyTime, noMark))
@@ -22,7 +23,8 @@ var shortcutOperations = []operation{
 			if f.name != postgres.name {
 				return
 			}
-			a, e := f.accepted(), f.envelope()
+			a := f.accepted()
+			e := f.envelope()
 			a.Consumer, e.OrderingKey = idle.consumer, f.id()
 			must(f.in.Accept(ctx, a))
 			mark := must(f.out.Append(ctx, e))[0].Seq
@@ -52,7 +54,8 @@ func completeWith(statements ...string) func(context.Context, *fixture) {
 				conn := must(f.work.StoreConn(ctx))
 				must(conn.Exec(ctx, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at, state, receipt, lease_owner, lease_until)
 					VALUES (-1, 'leased', 'leased', '', '{}', now(), 'leased', 'token', 'test', now())`))
-				query, large := out.Text(statement), strings.HasSuffix(statement, "_large")
+				query := out.Text(statement)
+				large := strings.HasSuffix(statement, "_large")
 				if large {
 					query += "\n/* " + f.completionLabel + " */"
 				}

@@ -24,7 +24,8 @@ var summaryOperations = []operation{
 		if f.reverted {
 			return
 		}
-		routers, id := activity.NewRouters(f.work), f.id()
+		routers := activity.NewRouters(f.work)
+		id := f.id()
 		check(routers.Write(ctx, activity.Heartbeat{ID: id, Report: &activity.Report{Forwards: true}}, false))
 		equal(true, must(routers.ReadWithReports(ctx))[0].Forwards())
 		f.statement(ctx, "heartbeat.sql delete", id)
@@ -35,7 +36,8 @@ var summaryOperations = []operation{
 		if f.reverted {
 			return
 		}
-		table, id := activity.NewOverruns(f.work), f.id()
+		table := activity.NewOverruns(f.work)
+		id := f.id()
 		check(table.Write(ctx, id, activity.Overrun{Consumer: "billing", Seq: 1, Running: time.Hour}, true))
 		_, overruns, err := table.Read(ctx)
 		check(err)
@@ -46,7 +48,8 @@ var summaryOperations = []operation{
 		if f.reverted {
 			return
 		}
-		table, e := activity.NewPublishErrors(f.work), f.envelope()
+		table := activity.NewPublishErrors(f.work)
+		e := f.envelope()
 		check(table.Record(ctx, []activity.PublishError{{Seq: must(f.out.AppendOwn(ctx, e))[0].Seq, Error: "no broker"}}))
 		all := func(fingerprint.Failure, time.Time) bool { return true }
 		equal(1, must(table.AddTo(ctx, inbox.Failures{}, page, all)).Groups[0].Uncounted)

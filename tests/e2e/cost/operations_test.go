@@ -34,7 +34,8 @@ var besideBacklog = slices.Concat(named("backlog, ", readOperations), named("bac
 	}},
 	{"backlog, inbox: claim for an idle consumer that had an ordering key", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
-		e.Consumer, e.OrderingKey = "formerly keyed", f.id()
+		e.Consumer = "formerly keyed"
+		e.OrderingKey = f.id()
 		must(f.in.AcceptOwn(ctx, e))
 		queue := f.queues.Scope(e.Consumer)
 		equal(1, must(queue.Release(ctx, []outboxstore.Release{{Lease: claim(ctx, queue, 1)[0]}})))

@@ -70,12 +70,14 @@ func (r *report) compare(t *testing.T, condition string, before, after costs) {
 	var lines []string
 	for u, c := range after {
 		g := growth{u, condition, before[u], c}
-		if r.measured[u.statement] = true; grew(g.before, g.after) {
+		r.measured[u.statement] = true
+		if grew(g.before, g.after) {
 			r.growths = append(r.growths, g)
 		}
 		lines = append(lines, g.String())
 	}
-	if slices.Sort(lines); *printCosts {
+	slices.Sort(lines)
+	if *printCosts {
 		t.Log("\n" + strings.Join(lines, "\n"))
 	}
 }

@@ -36,7 +36,8 @@ func requireFlat(f *fixture, kinds []kind, operations []operation, part string) 
 	measured := 0
 	for u, after := range f.run(operations) {
 		if strings.Contains(u.statement, part) {
-			if measured++; grew(before[u], after) {
+			measured++
+			if grew(before[u], after) {
 				f.t.Error(growth{u, "", before[u], after})
 			}
 		}

@@ -78,7 +78,8 @@ func allKeys(ctx context.Context, db *sqlrun.Runner) (all []string) {
 				all = append(all, key)
 			}
 			if position == searched {
-				after, more = key, true
+				after = key
+				more = true
 			}
 			return err
 		}))

@@ -26,7 +26,8 @@ var (
 func init() {
 	operations = append(operations, operation{"throttle: claim", func(ctx context.Context, f *fixture) {
 		var installed bool
-		if must(sqlrun.New(f.work, "throttle.sql").ReadRow(ctx, "installed", nil, &installed)); installed {
+		must(sqlrun.New(f.work, "throttle.sql").ReadRow(ctx, "installed", nil, &installed))
+		if installed {
 			claimShortQueue(ctx, f)
 		}
 		if f.name == postgres.name {
@@ -114,9 +115,11 @@ func TestC3_ThrottledClaimsCostOnlyTheirJob(t *testing.T) {
 			f.exec(analyze)
 			compare("fresh_statistics", queueShapes...)
 
-			staleRows, staleShapes := []int{1}, queueShapes[:1]
+			staleRows := []int{1}
+			staleShapes := queueShapes[:1]
 			if *allStatistics {
-				staleRows, staleShapes = []int{0, 1}, queueShapes
+				staleRows = []int{0, 1}
+				staleShapes = queueShapes
 			}
 			for _, rows := range staleRows {
 				f.clearQueues()
@@ -180,7 +183,8 @@ func (f *fixture) insertShape(s queueShape, consumer string, n int) {
 	}
 	if f.name == mysql.name {
 		block := must(must(f.db.Exec("INSERT INTO inbox_stored_numbers () VALUES ()")).LastInsertId())
-		row["seq"], row["lane"] = fmt.Sprintf("%d + i", block<<20), s.orderingKey
+		row["seq"] = fmt.Sprintf("%d + i", block<<20)
+		row["lane"] = s.orderingKey
 	}
 	if s.processed {
 		row["state"], row["finished_at"] = "'processed'", row["due_at"]
@@ -218,7 +222,8 @@ func claimShortQueue(ctx context.Context, f *fixture) {
 // claimThrottled runs every statement of a claim, and rolls them back. As in package throttle, only the
 // statement lock changes the planner settings.
 func claimThrottled(ctx context.Context, f *fixture, consumer string) (result searchResult) {
-	db, now := sqlrun.New(f.work, "throttle.sql"), time.Now().UnixMicro()
+	db := sqlrun.New(f.work, "throttle.sql")
+	now := time.Now().UnixMicro()
 	rollback := errors.New("roll back")
 	err := db.OwnPlain(ctx, func(ctx context.Context) error {
 		count := func(statement string, args ...any) int {
@@ -235,7 +240,8 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 					columns = append(columns, new(string), new(int))
 				}
 				err := scan(columns...)
-				if all = append(all, value); canStart {
+				all = append(all, value)
+				if canStart {
 					ready = append(ready, value)
 				}
 				return err

@@ -27,8 +27,10 @@ func (c inCompany) Subscribe(ctx context.Context, topic string) (<-chan *message
 	go func() {
 		defer close(out)
 		for msg := range in {
-			begun, handedOn := make(chan struct{}), make(chan struct{})
-			begin, nothing := sync.OnceFunc(func() { close(begun) }), func() {}
+			begun := make(chan struct{})
+			handedOn := make(chan struct{})
+			begin := sync.OnceFunc(func() { close(begun) })
+			nothing := func() {}
 			for i, m := range []*message.Message{company(func() { begin(); <-handedOn }), msg, company(nothing), company(nothing)} {
 				select {
 				case out <- m:

@@ -38,7 +38,7 @@ func TestA3_A5_A8_C5_EveryStepFailsInEveryWay(t *testing.T) {
 			for _, point := range points {
 				for _, kind := range kinds {
 					// Only a crash can leave a different state on SQLite than on Postgres.
-					if meaningless[point+", "+kind] || name == "SQLite" && kind != "crash" && os.Getenv("WATERMILL_INBOX_FULL") == "" {
+					if meaningless[point+", "+kind] || (name == "SQLite" && kind != "crash" && os.Getenv("WATERMILL_INBOX_FULL") == "") {
 						continue
 					}
 					t.Run(point+", "+kind, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestA3_A21_EveryStepOfASharedTransactionFails(t *testing.T) {
 func everyStepFails(t *testing.T, variant string) {
 	for _, point := range []string{"before begin", "after begin", "after stage", "before commit", "after commit", "after handler", "before ack", "after ack"} {
 		for _, kind := range []string{"crash", "error"} {
-			if meaningless[point+", "+kind] || kind != "crash" && os.Getenv("WATERMILL_INBOX_FULL") == "" {
+			if meaningless[point+", "+kind] || (kind != "crash" && os.Getenv("WATERMILL_INBOX_FULL") == "") {
 				continue
 			}
 			t.Run(point+", "+kind, func(t *testing.T) {
@@ -124,7 +124,8 @@ func (db pointDatabase) process(t *testing.T, point, kind, variant string) strin
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = append(os.Environ(), pointVariable+"="+point, kindVariable+"="+kind, variantVariable+"="+variant, driverVariable+"="+db.Engine, dsnVariable+"="+db.DSN)
 	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	err := cmd.Run()
 	require.NoError(t, ctx.Err(), "the process hangs: %s", &out)
 	if kind == "crash" {
@@ -155,6 +156,6 @@ func (db pointDatabase) violations(t *testing.T, point, kind string) (broken []s
 	// A failure between publishing and completing a row causes a duplicate. A graceful shutdown must not, because the
 	// forwarder finishes its current rows.
 	between := point == "after publish" || point == "before complete"
-	check(published > 2 || published > 1 && (!between || kind == "context end"), "answer published again")
+	check(published > 2 || (published > 1 && (!between || kind == "context end")), "answer published again")
 	return broken
 }

@@ -55,9 +55,11 @@ func TestA25_LockedTableFailsReadiness(t *testing.T) {
 		require.NoError(t, err)
 		r.AddConsumerHandler("jobs", "jobs", gochannel.NewGoChannel(gochannel.Config{}, nil), func(*message.Message) error { return nil })
 		run(t, r)
-		lock, unlock := "BEGIN; LOCK TABLE inbox_messages", "ROLLBACK"
+		lock := "BEGIN; LOCK TABLE inbox_messages"
+		unlock := "ROLLBACK"
 		if driver == "mysql" {
-			lock, unlock = "LOCK TABLES inbox_messages WRITE", "UNLOCK TABLES"
+			lock = "LOCK TABLES inbox_messages WRITE"
+			unlock = "UNLOCK TABLES"
 		}
 		holder, err := s.admin.Conn(t.Context())
 		require.NoError(t, err)

@@ -51,7 +51,9 @@ var postgresPools = map[string]func(t *testing.T, dsn string) uow.Beginner{
 func busyRouter(t *testing.T, b uow.Beginner, d dialect.Dialect) (r *router.Router, release func()) {
 	r, err := router.New(router.Config{UnitOfWork: uow.New(b, d)}, nil)
 	require.NoError(t, err)
-	broker, entered, finish := gochannel.NewGoChannel(gochannel.Config{}, nil), make(chan struct{}), make(chan struct{})
+	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
+	entered := make(chan struct{})
+	finish := make(chan struct{})
 	enter := sync.OnceFunc(func() { close(entered) })
 	r.AddConsumerHandler("slow", "orders", broker, func(msg *message.Message) error {
 		if _, err := uow.Tx[any](msg.Context()); err != nil {
@@ -86,7 +88,8 @@ func TestA25_BusyPoolIsReady(t *testing.T) {
 			return poolOfOne(db), dialect.MySQL
 		},
 		"postgres at its connection limit": func(t *testing.T) (uow.Beginner, dialect.Dialect) {
-			dsn, role := servicetest.PostgresDSN(t), "health_"+strings.ToLower(watermill.NewULID())
+			dsn := servicetest.PostgresDSN(t)
+			role := "health_" + strings.ToLower(watermill.NewULID())
 			admin := open(t, "postgres", dsn)
 			_, err := admin.Exec("CREATE ROLE " + role + " LOGIN PASSWORD 'test' CONNECTION LIMIT 1")
 			require.NoError(t, err)

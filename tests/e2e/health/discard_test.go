@@ -42,13 +42,16 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 	for _, cause := range []string{"unavailable database", "stuck handler", "paused without an inbox", "canceled startup"} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
-			dsn, queue := servicetest.PostgresDSN(t), "discard_"+watermill.NewULID()
-			db, admin := open(t, "postgres", dsn), open(t, "postgres", dsn)
+			dsn := servicetest.PostgresDSN(t)
+			queue := "discard_" + watermill.NewULID()
+			db := open(t, "postgres", dsn)
+			admin := open(t, "postgres", dsn)
 			require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 			store := inboxstore.New(uow.New(uow.SQL(db), dialect.Postgres))
 
 			cfg := wmamqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
-			cfg.Consume.NoRequeueOnNack, cfg.Publish.ConfirmDelivery = true, true
+			cfg.Consume.NoRequeueOnNack = true
+			cfg.Publish.ConfirmDelivery = true
 			subscriber := newReconnectingSubscriber(t, cfg)
 			require.NoError(t, subscriber.SubscribeInitialize(queue))
 			publisher, err := wmamqp.NewPublisher(cfg, watermill.NopLogger{})
@@ -74,7 +77,8 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 			require.NoError(t, err)
 			ctx, cancel := context.WithCancel(context.Background())
 			defer cancel()
-			stuck, source := make(chan struct{}), message.Subscriber(subscriber)
+			stuck := make(chan struct{})
+			source := message.Subscriber(subscriber)
 			defer close(stuck)
 			if cause == "canceled startup" {
 				source = slowSubscriber{subscriber, ctx.Done()}

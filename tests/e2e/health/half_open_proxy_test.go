@@ -42,7 +42,10 @@ func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
 				_ = client.Close()
 				continue
 			}
-			context.AfterFunc(ctx, func() { _, _ = client.Close(), server.Close() })
+			context.AfterFunc(ctx, func() {
+				_ = client.Close()
+				_ = server.Close()
+			})
 			p.mu.Lock()
 			p.servers = append(p.servers, server)
 			go p.forward(client, server, p.generation.Load())
@@ -61,7 +64,8 @@ func (p *halfOpenProxy) forward(from, to net.Conn, generation int64) {
 		}
 		if bytes.HasPrefix(buffer[:n], []byte(cancelRequest)) {
 			sendCancelRequest(to.RemoteAddr().String(), buffer[:n])
-			_, _ = from.Close(), to.Close()
+			_ = from.Close()
+			_ = to.Close()
 			return
 		}
 		if _, failed := to.Write(buffer[:n]); err != nil || failed != nil {

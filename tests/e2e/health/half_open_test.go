@@ -51,7 +51,8 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 		Accepted: inboxstore.SubscriberConfig{Lease: lease, Poll: time.Second}, Forwarder: outboxstore.ForwarderConfig{Lease: lease},
 	}, nil)
 	require.NoError(t, err)
-	entered, abandoned := make(chan struct{}), make(chan struct{})
+	entered := make(chan struct{})
+	abandoned := make(chan struct{})
 	stopAt := func(id string, msg *message.Message) {
 		if msg.UUID == id {
 			select {
@@ -67,7 +68,8 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 		err := s.work.Do(msg.Context(), func(ctx context.Context) error {
 			return s.exec(ctx, "INSERT INTO effects VALUES ('"+msg.UUID+"')")
 		})
-		if stopAt("commit", msg); msg.UUID != "later" {
+		stopAt("commit", msg)
+		if msg.UUID != "later" {
 			return nil, err
 		}
 		return []*message.Message{message.NewMessage("output", []byte("{}"))}, err
@@ -138,7 +140,8 @@ func TestA19_HalfOpenConnectionsUnderLoad(t *testing.T) {
 		stored, err := inboxstore.NewSubscriber(s.inbox, inboxstore.SubscriberConfig{Workers: 6, Lease: lease})
 		require.NoError(t, err)
 		var handled atomic.Int64
-		abandoned, resumed := make(chan time.Time, 1), make(chan time.Time, 1)
+		abandoned := make(chan time.Time, 1)
+		resumed := make(chan time.Time, 1)
 		r.AddConsumerHandler("jobs", "jobs", stored, func(msg *message.Message) error {
 			switch handled.Add(1) {
 			case 20:

@@ -42,9 +42,11 @@ func newReconnectingSubscriber(t *testing.T, cfg wmamqp.Config) *wmamqp.Subscrib
 func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
 	t.Parallel()
 	cfg := wmamqp.NewNonDurableQueueConfig(servicetest.AMQPURL(t))
-	cfg.Consume.NoRequeueOnNack, cfg.Queue.Exclusive = true, true
+	cfg.Consume.NoRequeueOnNack = true
+	cfg.Queue.Exclusive = true
 	var dials atomic.Int32
-	redialing, proceed := make(chan struct{}), make(chan struct{})
+	redialing := make(chan struct{})
+	proceed := make(chan struct{})
 	cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 		if dials.Add(1) == 2 {
 			close(redialing)

@@ -46,7 +46,8 @@ var transports = map[string]func(t *testing.T, cfg wmamqp.Config) (message.Subsc
 // outage. There is no traffic during the outages.
 func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 	t.Parallel()
-	postgres, broker := servicetest.PrivatePostgres(t), servicetest.PrivateRabbitMQ(t)
+	postgres := servicetest.PrivatePostgres(t)
+	broker := servicetest.PrivateRabbitMQ(t)
 	cfg := wmamqp.NewDurableQueueConfig(broker.URL)
 	cfg.Connection.Reconnect = &wmamqp.ReconnectConfig{BackoffInitialInterval: 100 * time.Millisecond, BackoffMultiplier: 2, BackoffMaxInterval: time.Second}
 
@@ -64,7 +65,8 @@ func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 		subscriber, publisher := transport(t, cfg)
 		t.Cleanup(func() { require.NoError(t, publisher.Close()) })
 
-		outbox, handled := outboxstore.New(work), make(chan string, 10)
+		outbox := outboxstore.New(work)
+		handled := make(chan string, 10)
 		producer, err := router.New(router.Config{Outbox: outbox, Publisher: publisher}, nil)
 		require.NoError(t, err)
 		consumer, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)

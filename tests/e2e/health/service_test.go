@@ -71,7 +71,8 @@ func createMySQLUser(t *testing.T, admin *sql.DB, database string) {
 }
 
 func newService(t *testing.T, driver string, poolSize int) *service {
-	s, d := &service{}, dialect.Postgres
+	s := &service{}
+	d := dialect.Postgres
 	limited := func(db *sql.DB, opts ...uow.SQLOption) uow.Beginner {
 		db.SetMaxOpenConns(poolSize)
 		db.SetMaxIdleConns(poolSize)
@@ -107,7 +108,9 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		require.NoError(t, err)
 		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
 		createMySQLUser(t, s.admin, cfg.DBName)
-		cfg.Addr, cfg.User, cfg.Passwd = s.proxy.address, cfg.DBName, mysqlPassword
+		cfg.Addr = s.proxy.address
+		cfg.User = cfg.DBName
+		cfg.Passwd = mysqlPassword
 		b = limited(openMySQL(t, cfg.FormatDSN()))
 	}
 	t.Cleanup(s.proxy.close)                        // before the pool, which waits for its connections

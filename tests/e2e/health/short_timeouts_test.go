@@ -8,4 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-func init() { halfopen.Interval, lease = 500*time.Millisecond, 3*time.Second }
+func init() {
+	halfopen.Interval = 500 * time.Millisecond
+	lease = 3 * time.Second
+}

@@ -53,7 +53,8 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 		}
 		return context.Canceled
 	}
-	r, topic := worker(block), "orders-"+watermill.NewShortUUID()
+	r := worker(block)
+	topic := "orders-" + watermill.NewShortUUID()
 	r.AddConsumerHandler("orders", topic, broker, block)
 	run(t, r)
 	require.NoError(t, publisher.Publish(topic, message.NewMessage("order", []byte("{}"))))
@@ -84,7 +85,8 @@ type committingSubscriber struct {
 }
 
 func (s *committingSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
-	s.ctx, s.out = ctx, make(chan *message.Message, 1)
+	s.ctx = ctx
+	s.out = make(chan *message.Message, 1)
 	s.out <- message.NewMessage("order", nil)
 	return s.out, nil
 }

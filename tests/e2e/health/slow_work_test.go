@@ -26,13 +26,16 @@ import (
 // Four slow transactions occupy the pool, and a fifth waits for it.
 func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 	eachDriver(t, func(t *testing.T, driver string) {
-		s, slow := newService(t, driver, 4), 9*halfopen.Interval
-		sleep, slowCommit := "SELECT pg_sleep(%f)", "INSERT INTO slow VALUES (1)"
+		s := newService(t, driver, 4)
+		slow := 9 * halfopen.Interval
+		sleep := "SELECT pg_sleep(%f)"
+		slowCommit := "INSERT INTO slow VALUES (1)"
 		setup := `CREATE TABLE slow (n int);
 			CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(%f); RETURN NULL; END $$;
 			CREATE CONSTRAINT TRIGGER slow AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION slow()`
 		if driver == "mysql" { // has no deferred triggers, but a procedure resets the age of its session
-			sleep, slowCommit = "DO SLEEP(%f)", "CALL slow()"
+			sleep = "DO SLEEP(%f)"
+			slowCommit = "CALL slow()"
 			setup = "CREATE PROCEDURE slow() BEGIN DECLARE n int DEFAULT 0; WHILE n < 50 DO DO SLEEP(%f / 50); SET n = n + 1; END WHILE; END"
 		}
 		_, err := s.admin.Exec(fmt.Sprintf(setup, slow.Seconds()))
@@ -70,7 +73,8 @@ func TestA19_SlowProcedureOfAnotherUserKeepsItsConnection(t *testing.T) {
 	admin := openMySQL(t, dsn)
 	cfg, err := mysql.ParseDSN(dsn)
 	require.NoError(t, err)
-	cfg.User, cfg.Passwd = watermill.NewShortUUID(), "secret"
+	cfg.User = watermill.NewShortUUID()
+	cfg.Passwd = "secret"
 	t.Cleanup(func() { _, _ = admin.Exec("DROP USER '" + cfg.User + "'") })
 	for _, statement := range []string{
 		fmt.Sprintf("CREATE USER '%s' IDENTIFIED BY '%s'", cfg.User, cfg.Passwd),

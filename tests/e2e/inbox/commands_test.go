@@ -34,7 +34,8 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 			t.Run(d.Name+", "+how, func(t *testing.T) {
 				db := d.Open(t)
 				work := uow.New(uow.SQLX(db), d.Dialect)
-				outbox, inbox := outboxstore.New(work), inboxstore.New(work)
+				outbox := outboxstore.New(work)
+				inbox := inboxstore.New(work)
 				broker := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 				defer broker.Close()
 				r, err := router.New(router.Config{
@@ -72,7 +73,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 						}
 					}
 					event := message.NewMessageWithContext(ctx, "event", nil)
-					if err := outbox.Publisher().Publish("events", event); err != nil || cmd.ID == "good" || how == "comes again" && calls > 1 {
+					if err := outbox.Publisher().Publish("events", event); err != nil || cmd.ID == "good" || (how == "comes again" && calls > 1) {
 						return struct{}{}, err
 					}
 					return struct{}{}, fixture.ErrPlanned

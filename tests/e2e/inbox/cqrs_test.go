@@ -60,7 +60,8 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			processor := eventProcessor(t, r, broker)
 
 			var failures atomic.Int32
-			begun, finish := make(chan bool), make(chan bool)
+			begun := make(chan bool)
+			finish := make(chan bool)
 			require.NoError(t, processor.AddHandlers(
 				cqrs.NewEventHandler("billing", func(ctx context.Context, e *OrderPlaced) error {
 					if err := record(ctx, "billing", e.ID); err != nil {

@@ -90,7 +90,8 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 				t.Parallel()
 				_, dsn := fixture.OpenPostgresDSN(t)
 				pool := driver.Open(t, dsn, 4)
-				broker, store := &payloadTracker{in: make(chan *message.Message)}, inboxstore.New(pool.Work)
+				broker := &payloadTracker{in: make(chan *message.Message)}
+				store := inboxstore.New(pool.Work)
 				r, err := router.New(router.Config{
 					Inbox: store, Outbox: outboxstore.New(pool.Work), Publisher: broker, EnableInbox: router.On,
 					Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
@@ -104,7 +105,7 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 						if err := pool.Effect(msg.Context(), "billing", msg.UUID); err != nil {
 							return nil, err
 						}
-						if c.dies || c.fails && !d.IsRetry() {
+						if c.dies || (c.fails && !d.IsRetry()) {
 							return nil, fixture.ErrPlanned
 						}
 						if c.silent {

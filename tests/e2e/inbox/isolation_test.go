@@ -42,12 +42,14 @@ func newTally(t *testing.T, database string) tally {
 	case "postgres":
 		c.db, _ = fixture.OpenPostgresDSN(t)
 	case "sqlite":
-		c.db, d = fixture.OpenSQLite(t), dialect.SQLite
+		c.db = fixture.OpenSQLite(t)
+		d = dialect.SQLite
 	case "mysql":
 		db, err := mysqluow.Open(servicetest.MySQLDSN(t))
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, db.Close()) })
-		c.db, d = sqlx.NewDb(db, "mysql"), dialect.MySQL
+		c.db = sqlx.NewDb(db, "mysql")
+		d = dialect.MySQL
 		require.NoError(t, migrate.Up(t.Context(), db, d))
 	}
 	c.db.SetMaxOpenConns(4)
@@ -79,8 +81,10 @@ func (c tally) query(t *testing.T, query string) (n int) {
 
 // start runs a handler that counts messages, and delivers each of n messages twice, concurrently.
 func (c tally) start(t *testing.T, cfg router.Config, mode string, level sql.IsolationLevel, n int) *testlog.Logger {
-	log, broker := testlog.New(), gochannel.NewGoChannel(gochannel.Config{}, nil)
-	cfg.Inbox, cfg.Retry.Interval = inboxstore.New(c.work), time.Millisecond
+	log := testlog.New()
+	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
+	cfg.Inbox = inboxstore.New(c.work)
+	cfg.Retry.Interval = time.Millisecond
 	cfg.AcceptWarnings = append(cfg.AcceptWarnings, "database_can_lose_messages")
 	r, err := router.New(cfg, log)
 	require.NoError(t, err)
@@ -185,7 +189,9 @@ func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			database, mode, _ := strings.Cut(name, "/")
-			c, log, broker := newTally(t, database), testlog.New(), gochannel.NewGoChannel(gochannel.Config{}, nil)
+			c := newTally(t, database)
+			log := testlog.New()
+			broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 			r, err := router.New(router.Config{
 				Inbox: inboxstore.New(c.work), Outbox: outboxstore.New(c.work), Publisher: broker,
 				Retry:    router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond, time.Millisecond, time.Millisecond}, Aside: router.On},
@@ -224,7 +230,9 @@ func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
 
 func TestA26_StricterNestedLevelInADeadHookIsLogged(t *testing.T) {
 	t.Parallel()
-	c, log, broker := newTally(t, "postgres"), testlog.New(), gochannel.NewGoChannel(gochannel.Config{}, nil)
+	c := newTally(t, "postgres")
+	log := testlog.New()
+	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(c.work), OnDead: func(ctx context.Context, _ inbox.Dead) error { return c.add(ctx, 1) }}, log)
 	require.NoError(t, err)
 	r.AddConsumerHandler("count", "orders", router.Configure(broker, router.SubscriberConfig{EnableInbox: router.On}), func(*message.Message) error {

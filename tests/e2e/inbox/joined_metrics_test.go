@@ -17,7 +17,8 @@ import (
 // A run that is rolled back to its savepoint is not counted, even if the handler returned no error.
 func TestJoinedMessagesAreCountedAsHandled(t *testing.T) {
 	t.Parallel()
-	s, reader := newJoinedSite(t, time.Minute), sdkmetric.NewManualReader()
+	s := newJoinedSite(t, time.Minute)
+	reader := sdkmetric.NewManualReader()
 	s.publish(t, 3)
 	s.run(t, router.Config{MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))}, func(r *router.Router, joining message.Subscriber) {
 		r.AddConsumerHandler("joined", "orders", joining, s.handler(func(ctx context.Context, tx *sql.Tx) error {

@@ -171,7 +171,9 @@ func holderProcess(t *testing.T) {
 	}, log)
 	require.NoError(t, err)
 
-	finish, nack, over := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	finish := make(chan struct{})
+	nack := make(chan struct{})
+	over := make(chan struct{})
 	go func() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 			close(map[string]chan struct{}{"finish": finish, "nack": nack}[lines.Text()])

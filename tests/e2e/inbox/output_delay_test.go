@@ -20,7 +20,8 @@ import (
 func TestC5_DelayInAContextIsStored(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
-	outbox, later := outboxstore.New(work), delay.WithContext(t.Context(), delay.For(time.Hour))
+	outbox := outboxstore.New(work)
+	later := delay.WithContext(t.Context(), delay.For(time.Hour))
 	stored, err := inboxstore.NewPublisher(inboxstore.New(work), inboxstore.PublisherConfig{Own: true})
 	require.NoError(t, err)
 	for _, publisher := range []message.Publisher{outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true}), stored} {

@@ -177,7 +177,8 @@ func TestA18_C11_PurgeDeletesRowsBehindItsCursor(t *testing.T) {
 
 func TestA18_PurgeReturnsToProtectedAndLockedRows(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, fresh func() *purgeBench) {
-		b, kind := fresh(), purgeKinds[0]
+		b := fresh()
+		kind := purgeKinds[0]
 		b.add(kind, 1, 12, 2*time.Hour, time.Second)
 		b.protect(1, 2)
 		unlock := func() error { return nil }
@@ -204,7 +205,8 @@ func TestA18_PurgeReturnsToProtectedAndLockedRows(t *testing.T) {
 func TestA18_PurgeWorksWithoutIndexes(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, fresh func() *purgeBench) {
 		for _, version := range []int64{4, 1} {
-			b, kind := fresh(), purgeKinds[0]
+			b := fresh()
+			kind := purgeKinds[0]
 			require.NoError(t, migrate.BackTo(t.Context(), b.db, b.dialect, version))
 			b.add(kind, 1, 9, 3*time.Hour, time.Second)
 			b.protect(1, 2)
@@ -238,7 +240,9 @@ func TestA18_C11_PurgeLagIsThatOfTheOldestDeletableRow(t *testing.T) {
 // Without the indexes of migration 5, the lag may ignore inbox rows that have an idempotency key.
 func TestA18_C11_PurgeLagIsALowerBoundWithoutIndexes(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, fresh func() *purgeBench) {
-		b, keyed, keyless := fresh(), purgeKinds[0], purgeKinds[0]
+		b := fresh()
+		keyed := purgeKinds[0]
+		keyless := purgeKinds[0]
 		keyless.values = "'billing', N, NULL, AT"
 		require.NoError(t, migrate.BackTo(t.Context(), b.db, b.dialect, 4))
 		b.add(keyed, 1, 1, 50*time.Hour, 0)

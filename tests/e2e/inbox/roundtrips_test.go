@@ -160,7 +160,8 @@ func roundTripCases(t *testing.T, db fixture.Pool) []func() {
 	deliver := func(failing bool, sending int) func() {
 		return func() {
 			number++
-			fails, outgoing = failing, sending
+			fails = failing
+			outgoing = sending
 			if _, err := handle(fixture.Delivery(t.Context(), number)); failing {
 				require.ErrorIs(t, err, fixture.ErrPlanned)
 			} else {

@@ -45,7 +45,8 @@ type outputFixture struct {
 func routedContext(t *testing.T) context.Context {
 	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	require.NoError(t, err)
-	in, seen := make(fake.ManualSubscription, 1), make(chan context.Context, 1)
+	in := make(fake.ManualSubscription, 1)
+	seen := make(chan context.Context, 1)
 	in <- message.NewMessage("a", nil)
 	close(in)
 	r.AddHandler("racer", "in", in, "out", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
@@ -72,7 +73,8 @@ func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[str
 			return fn(msg)
 		})
 	return func(ids string) map[string]error {
-		f.runs, open = 0, make(chan struct{})
+		f.runs = 0
+		open = make(chan struct{})
 		var all sync.WaitGroup
 		var mu sync.Mutex
 		failed := map[string]error{}

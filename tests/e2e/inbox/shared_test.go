@@ -65,7 +65,8 @@ func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 	for _, a := range []fixture.Driver{fixture.PQPrepared, fixture.PgxNative} {
 		t.Run(a.Name, func(t *testing.T) {
 			direct, dsn := fixture.OpenPostgresDSN(t)
-			db, log := a.Open(t, dsn, 6), testlog.New()
+			db := a.Open(t, dsn, 6)
+			log := testlog.New()
 			inbox := middleware.InboxConfig{Consumer: racer.Consumer, Logger: log}
 			handler := middleware.Recover(middleware.Shared(db.Work, inboxstore.New(db.Work), middleware.SharedConfig{Inbox: inbox})(
 				func(msg *message.Message) ([]*message.Message, error) {
@@ -125,7 +126,8 @@ type plainStore struct{ middleware.BatchStore }
 // messages do not count as failed, even if the store inserts rows one at a time.
 func TestA7_A21_CopyElsewhereAccusesNobody(t *testing.T) {
 	direct, dsn := fixture.OpenPostgresDSN(t)
-	db, log := fixture.PQPrepared.Open(t, dsn, 8), testlog.New()
+	db := fixture.PQPrepared.Open(t, dsn, 8)
+	log := testlog.New()
 	other, err := direct.Begin()
 	require.NoError(t, err)
 	_, err = other.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('racer', 'held')`)

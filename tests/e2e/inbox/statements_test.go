@@ -116,7 +116,8 @@ func TestH6_ClaimTakesTwoRoundTripsWithPgx(t *testing.T) {
 func TestH6_FailedClaimReleasesItsConnection(t *testing.T) {
 	db, dsn := fixture.OpenPostgresDSN(t)
 	pool := fixture.PgxNative.Open(t, dsn, 1)
-	outbox, request := outboxstore.New(pool.Work), outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour}
+	outbox := outboxstore.New(pool.Work)
+	request := outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour}
 	_, err := outbox.Claim(t.Context(), request)
 	require.NoError(t, err)
 	db.MustExec(`DROP TABLE outbox_messages`)

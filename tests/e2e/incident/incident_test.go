@@ -43,7 +43,8 @@ func TestA30_B7_E12_OneDependencyFails(t *testing.T) {
 		s.requireProgressDuringHang(t)
 		<-elapsed
 	})
-	sentBefore, handledBefore := s.sent.Load(), s.handled.Load()
+	sentBefore := s.sent.Load()
+	handledBefore := s.handled.Load()
 	s.dependency.Store(fails)
 	s.measure(t, "calls fail", func() {
 		require.NoError(t, <-published)

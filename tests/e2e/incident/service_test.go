@@ -79,7 +79,8 @@ func startService(t *testing.T) *service {
 	_, err := s.admin.ExecContext(t.Context(), "CREATE TABLE effects (consumer text, id text)")
 	require.NoError(t, err)
 
-	logger, broker := watermill.NewStdLoggerWithOut(&s.log, false, false), amqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
+	logger := watermill.NewStdLoggerWithOut(&s.log, false, false)
+	broker := amqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
 	r, err := router.New(router.Config{
 		Inbox: inboxstore.New(uow.New(uow.SQL(openPool(t, s.dsn, poolSize)), dialect.Postgres)),
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}, Strict: true,
@@ -195,18 +196,21 @@ func (s *service) loadOthers(t *testing.T) (stop func() int) {
 
 // measure runs a phase, and logs the messages per second of the healthy consumers. It also samples the heap.
 func (s *service) measure(t *testing.T, name string, run func()) {
-	began, before := time.Now(), s.handled.Load()
+	began := time.Now()
+	before := s.handled.Load()
 	ctx, cancel := context.WithCancel(t.Context())
 	var sampler sync.WaitGroup
 	var perSecond []int64
 	sampler.Go(func() {
-		heap, last := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}, before
+		heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+		last := before
 		for ctx.Err() == nil {
 			time.Sleep(20 * time.Millisecond)
 			metrics.Read(heap)
 			s.peakHeap.Store(max(s.peakHeap.Load(), heap[0].Value.Uint64()))
 			if now := s.handled.Load(); time.Since(began) >= time.Duration(len(perSecond)+1)*time.Second {
-				perSecond, last = append(perSecond, now-last), now
+				perSecond = append(perSecond, now-last)
+				last = now
 			}
 		}
 	})
@@ -228,7 +232,8 @@ func (s *service) count(t *testing.T, query string) (n int) {
 func (s *service) await(t *testing.T, want int, query string) {
 	for last, changed := -1, time.Now(); last != want; time.Sleep(*phase / 20) {
 		if n := s.count(t, query); n != last {
-			last, changed = n, time.Now()
+			last = n
+			changed = time.Now()
 		}
 		require.Less(t, time.Since(changed), time.Minute+*phase, "%s: %d, want %d", query, last, want)
 	}

@@ -135,11 +135,14 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 	servers := everyDialect[1:] // SQLite has one writer at a time
 	eachOf(t, servers, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
-		db, service := open(t, driver, dsn, 1), open(t, driver, dsn, 2)
+		db := open(t, driver, dsn, 1)
+		service := open(t, driver, dsn, 2)
 		const insert = `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at) VALUES (%[1]d, 'orders', '%[1]d', '', '{}', %s)`
-		due, waiting := "now()", func() bool { return waits(t, service) }
+		due := "now()"
+		waiting := func() bool { return waits(t, service) }
 		if d.name == "mysql" {
-			due, waiting = "0", func() bool {
+			due = "0"
+			waiting = func() bool {
 				return read(t, service, `SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND state LIKE '%metadata lock'`) != "0"
 			}
 			execute(t, db, `SET SESSION lock_wait_timeout = 77`)

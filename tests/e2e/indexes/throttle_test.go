@@ -37,7 +37,8 @@ func requireThrottle(t *testing.T, db *sql.DB, d dialect.Dialect, want bool) {
 func TestThrottleIsOptInAndSafeToRepeat(t *testing.T) {
 	eachOf(t, everyDialect, func(t *testing.T, base database) {
 		driver, dsn := base.locate(t)
-		db, ctx := open(t, driver, dsn, 1), t.Context()
+		db := open(t, driver, dsn, 1)
+		ctx := t.Context()
 		names := dialect.Names{Stored: strings.Repeat("s", 40), Version: "v"}
 		switch base.name {
 		case "pq":
@@ -95,7 +96,8 @@ func TestThrottleIgnoresTransactionsOnOtherTables(t *testing.T) {
 
 func TestThrottleBuildsOnlineAndResumes(t *testing.T) {
 	t.Parallel()
-	db, d := open(t, "postgres", servicetest.PostgresDSN(t), 3), dialect.Postgres
+	db := open(t, "postgres", servicetest.PostgresDSN(t), 3)
+	d := dialect.Postgres
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	slow, err := db.Begin()
 	require.NoError(t, err)
@@ -116,7 +118,8 @@ func TestThrottleBuildsOnlineAndResumes(t *testing.T) {
 
 func TestThrottleIndexesEveryPartition(t *testing.T) {
 	t.Parallel()
-	db, d := open(t, "postgres", servicetest.PostgresDSN(t), 1), dialect.Postgres
+	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
+	d := dialect.Postgres
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	execute(t, db, `ALTER TABLE inbox_stored RENAME TO former;
 		CREATE TABLE inbox_stored (LIKE former INCLUDING DEFAULTS) PARTITION BY LIST (consumer);
@@ -131,7 +134,8 @@ func TestThrottleIndexesEveryPartition(t *testing.T) {
 
 func TestThrottleLeavesOtherOwnersTablesUnchanged(t *testing.T) {
 	t.Parallel()
-	db, ctx := open(t, "postgres", servicetest.PostgresDSN(t), 1), t.Context()
+	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
+	ctx := t.Context()
 	d := dialect.Postgres.WithNames(dialect.Names{Stored: "shipping"})
 	require.NoError(t, migrate.Up(ctx, db, d))
 	execute(t, db, `CREATE TABLE shipping_rates (price integer)`)

@@ -27,7 +27,8 @@ func installFromClone(t *testing.T, remote string) {
 	t.Run("QuickstartRuns", func(t *testing.T) { service{s.source, t, shop}.runQuickstart() })
 
 	const example = "/router/kafka"
-	replace, imports := shellBlock(t, "README.md", example), "package main\n"
+	replace := shellBlock(t, "README.md", example)
+	imports := "package main\n"
 	for _, module := range adapters {
 		s.run("sh", "-ec", strings.ReplaceAll(replace, example, strings.TrimPrefix(module, library)))
 		imports += `import _ "` + module + "\"\n"

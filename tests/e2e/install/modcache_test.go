@@ -22,7 +22,8 @@ func moduleCache(t *testing.T) []string {
 
 	shared := repository.Run(t, root, "go", "env", "GOMODCACHE")
 	link := func(name string) {
-		target, link := filepath.Join(shared, name), filepath.Join(dir, name)
+		target := filepath.Join(shared, name)
+		link := filepath.Join(dir, name)
 		require.NoError(t, os.MkdirAll(target, 0o755))
 		require.NoError(t, os.MkdirAll(filepath.Dir(link), 0o755))
 		require.NoError(t, os.Symlink(target, link))
@@ -38,7 +39,8 @@ func moduleCache(t *testing.T) []string {
 
 // thirdParties returns the hosts and GitHub owners in the workspace's go.sum files, escaped as in the module cache.
 func thirdParties(t *testing.T) map[string]bool {
-	prefix, upper := regexp.MustCompile(`(?m)^((?:github\.com/)?[^/\s]+)/`), regexp.MustCompile(`[A-Z]`)
+	prefix := regexp.MustCompile(`(?m)^((?:github\.com/)?[^/\s]+)/`)
+	upper := regexp.MustCompile(`[A-Z]`)
 	found := map[string]bool{}
 	for module := range strings.SplitSeq(repository.Run(t, root, "go", "list", "-m", "-f", "{{.Dir}}"), "\n") {
 		sums, err := os.ReadFile(filepath.Join(module, "go.sum"))

@@ -35,13 +35,15 @@ func (s service) runQuickstart() {
 	t := s.t
 	s.run("go", "build", "-o", "service", ".")
 
-	dsn, url := servicetest.PostgresDSN(t), servicetest.AMQPURL(t)
+	dsn := servicetest.PostgresDSN(t)
+	url := servicetest.AMQPURL(t)
 	db, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)
 	defer db.Close()
 	// The queue can hold orders from other runs of the program, so these orders have unique names.
 	prefix := rand.Text()
-	one, two := prefix+"1", prefix+"2"
+	one := prefix + "1"
+	two := prefix + "2"
 	ledgerHas := func(want ...string) {
 		t.Helper()
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
@@ -50,7 +52,9 @@ func (s service) runQuickstart() {
 			assert.Equal(t, want, entries)
 		}, time.Minute, 10*time.Millisecond)
 	}
-	placing, writing, skipped := "placing order "+one, "writing the ledger entry of order "+one, "billing skipped a duplicate of message placed-"+one
+	placing := "placing order " + one
+	writing := "writing the ledger entry of order " + one
+	skipped := "billing skipped a duplicate of message placed-" + one
 
 	// The first run uses the alternative names of the variables.
 	first := s
@@ -96,7 +100,8 @@ func (s service) start(args ...string) process {
 	require.NoError(s.t, err)
 	defer log.Close()
 	cmd := s.command("./service", args...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	require.NoError(s.t, cmd.Start())
 	p := process{t: s.t, log: log.Name()}
 	p.stop = func() {

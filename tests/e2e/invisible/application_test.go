@@ -68,7 +68,10 @@ func (a *application) eventOf(payload []byte) *event {
 func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		a.locked(func() { a.running++ })
-		defer a.locked(func() { a.running, a.active = a.running-1, time.Now() })
+		defer a.locked(func() {
+			a.running = a.running - 1
+			a.active = time.Now()
+		})
 		e := a.eventOf(msg.Payload)
 		time.Sleep(e.latency) // lets concurrent deliveries overtake each other
 		switch a.Middleware {
@@ -89,7 +92,8 @@ func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 
 func (a *application) tenantAndKey(msg *message.Message) (tenant, key string) {
 	e := a.eventOf(msg.Payload)
-	if tenant = e.tenant; a.Middleware == "tenant" {
+	tenant = e.tenant
+	if a.Middleware == "tenant" {
 		tenant, _ = msg.Context().Value(tenantKey{}).(string)
 	}
 	if a.IdempotencyKey {
@@ -101,7 +105,9 @@ func (a *application) tenantAndKey(msg *message.Message) (tenant, key string) {
 func (a *application) record(c call) (n int, failed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	c.position, c.round, c.paused = a.position, a.round, a.paused
+	c.position = a.position
+	c.round = a.round
+	c.paused = a.paused
 	if c.kind == handlerRun {
 		if _, began := a.faultBegan[c.fault]; !began {
 			a.faultBegan[c.fault] = a.round
@@ -154,7 +160,10 @@ func (a *application) onDead(ctx context.Context, dead inbox.Dead) error {
 }
 
 func (a *application) Publish(_ string, messages ...*message.Message) error {
-	a.locked(func() { a.published, a.active = append(a.published, messages...), time.Now() })
+	a.locked(func() {
+		a.published = append(a.published, messages...)
+		a.active = time.Now()
+	})
 	return nil
 }
 

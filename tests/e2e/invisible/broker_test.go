@@ -103,7 +103,8 @@ func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.
 			} else if e, key := s.queue.take(inFlight, keyOf); e != nil {
 				msg := e.msg.Copy()
 				transport.MarkRedelivered(msg, e.redelivered)
-				if msg.SetContext(ctx); keyOf != nil {
+				msg.SetContext(ctx)
+				if keyOf != nil {
 					msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Keyed: true, OrderingKey: key}))
 				}
 				select {
@@ -135,7 +136,8 @@ func (s *subscriber) settle(ctx context.Context, e *entry, msg *message.Message)
 		case <-msg.Acked():
 			s.queue.entries = slices.DeleteFunc(s.queue.entries, func(other *entry) bool { return other == e })
 		default:
-			e.unacked, e.redelivered = false, true
+			e.unacked = false
+			e.redelivered = true
 		}
 	})
 }

@@ -34,8 +34,8 @@ func (r *run) needsHandlers(s step) bool {
 		// These are too late for a finished message, but treat a retrying message like one that has not started.
 		// Another message of the payment is only skipped at its next delivery, and blocks its ordering key until then.
 		return delayed(func(c call) bool {
-			selected := c.event == e || s.op == eraseAll && c.tenant == e.tenant
-			return selected && (!c.failed || !r.survives(c.event)) || !selected && samePayment(c)
+			selected := c.event == e || (s.op == eraseAll && c.tenant == e.tenant)
+			return (selected && (!c.failed || !r.survives(c.event))) || (!selected && samePayment(c))
 		})
 	case s.op == correct && !s.accept:
 		// Without an order, the correction can win, and the declined message is then a duplicate.
@@ -78,7 +78,7 @@ func (s *sequence) roundCanBePaused() bool {
 
 // survives reports whether a failing message outlasts its fault, whichever of its deliveries spend an attempt.
 func (s *sequence) survives(e *event) bool {
-	return *e.fault == outage && s.extraDeliveries(e) <= 1 || *e.fault == throttled && s.extraDeliveries(e) == 0
+	return (*e.fault == outage && s.extraDeliveries(e) <= 1) || (*e.fault == throttled && s.extraDeliveries(e) == 0)
 }
 
 func (s *sequence) extraDeliveries(e *event) int {

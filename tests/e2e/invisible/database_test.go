@@ -45,7 +45,10 @@ type database struct {
 // startBubble opens a database in a synctest bubble, and returns a function that runs jobs there. A pool cannot leave
 // its bubble, so all sequences use the same one.
 func startBubble(t *testing.T, e engine) func(job func(*database)) {
-	dsn, jobs, finished, ended := harness.NewDSN(t, e.name), make(chan func(*database)), make(chan struct{}), make(chan struct{})
+	dsn := harness.NewDSN(t, e.name)
+	jobs := make(chan func(*database))
+	finished := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		synctest.Test(t, func(t *testing.T) {
@@ -72,7 +75,8 @@ func openDatabase(t *testing.T, e engine, dsn string) *database {
 	pool, err := e.open(dsn, &db.clock)
 	require.NoError(t, err)
 	db.Database = harness.Wrap(t, e.name, dsn, pool)
-	if db.LimitConnections(20); e.name != "sqlite" {
+	db.LimitConnections(20)
+	if e.name != "sqlite" {
 		db.SetMaxOpenConns(0) // a run must not wait for a connection
 	}
 	db.Migrate(t, "CREATE TABLE commits (n integer)")
@@ -105,9 +109,11 @@ func openPostgres(dsn string, c *clock) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.RuntimeParams["search_path"], cfg.RuntimeParams["synchronous_commit"] = "public,pg_catalog", "off"
+	cfg.RuntimeParams["search_path"] = "public,pg_catalog"
+	cfg.RuntimeParams["synchronous_commit"] = "off"
 	setClock := func(ctx context.Context, conn *pgx.Conn) error {
-		now, session := c.now().Format(time.RFC3339Nano), conn.PgConn().CustomData()
+		now := c.now().Format(time.RFC3339Nano)
+		session := conn.PgConn().CustomData()
 		if session["now"] == now {
 			return nil
 		}

@@ -60,9 +60,11 @@ func startProcess(app *application, q *queue, d deployment) (*process, error) {
 	}
 	r.AddMiddleware(app.middleware)
 
-	name, source := handlerName, newSubscriber(app.config, q, d)
+	name := handlerName
+	source := newSubscriber(app.config, q, d)
 	if app.Subscriber == "inbox" {
-		name, stored.Consumer = "worker", handlerName
+		name = "worker"
+		stored.Consumer = handlerName
 		if source, err = inboxstore.NewSubscriber(p.inbox, stored); err != nil {
 			return nil, err
 		}

@@ -70,7 +70,8 @@ func (r *run) backlog() (pending, dead int64) {
 	backlog, err := r.inbox.Backlog(r.ctx)
 	r.check(err)
 	for _, b := range backlog {
-		pending, dead = pending+b.Pending, dead+b.Dead
+		pending = pending + b.Pending
+		dead = dead + b.Dead
 	}
 	return pending, dead
 }

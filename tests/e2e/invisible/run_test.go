@@ -49,7 +49,8 @@ func execute(db *database, s *sequence, plain *run) *run {
 	}
 	r.check(db.reset())
 	r.began = db.now()
-	if r.restart(); r.process == nil {
+	r.restart()
+	if r.process == nil {
 		return r
 	}
 	defer func() { r.check(r.stop()) }()
@@ -116,7 +117,8 @@ func (r *run) settle() {
 func (r *run) apply(s step) {
 	if r.paused && r.needsHandlers(s) {
 		r.resume()
-		if r.settle(); s.op == wait && r.roundCanBePaused() {
+		r.settle()
+		if s.op == wait && r.roundCanBePaused() {
 			r.pause()
 		}
 	}
@@ -133,7 +135,8 @@ func (r *run) apply(s step) {
 func (r *run) nextRound() {
 	r.app.locked(func() { r.app.round++ })
 	r.jumped = true
-	if r.db.jump(round); r.paused {
+	r.db.jump(round)
+	if r.paused {
 		r.db.jump(2 * round) // longer than the backoff schedule
 	}
 	r.expect(byPolling)
@@ -146,10 +149,12 @@ func (r *run) dueTime(due string) time.Time {
 func (r *run) deliver(s step) {
 	for _, e := range s.events {
 		msg := message.NewMessage(e.id, []byte(e.id))
-		if msg.Metadata.Set("sent_at", "0"); r.plain != nil && s.op != send {
+		msg.Metadata.Set("sent_at", "0")
+		if r.plain != nil && s.op != send {
 			msg.Metadata.Set("sent_at", fmt.Sprint(r.position))
 		}
-		if r.expect(immediately); !s.accept {
+		r.expect(immediately)
+		if !s.accept {
 			if r.Middleware == "id" {
 				msg.UUID = e.brokerID
 			}
@@ -167,7 +172,8 @@ func (r *run) deliver(s step) {
 			envelope.DueAt = r.dueTime(s.due)
 		}
 		results, err := r.inbox.AcceptOwn(r.ctx, inboxstore.Envelope{Consumer: r.rowConsumer(), Envelope: envelope})
-		if r.check(err); err == nil && s.op != resend {
+		r.check(err)
+		if err == nil && s.op != resend {
 			r.report(s, results[0].Outcome)
 		}
 	}
@@ -257,7 +263,8 @@ func (r *run) disturb(s step) {
 		}
 	case setService:
 		// The router cannot move stored messages, which may belong to another service. Its warning asks to keep the name.
-		if r.check(r.stop()); r.deployment.service == "" {
+		r.check(r.stop())
+		if r.deployment.service == "" {
 			pending, dead := r.backlog()
 			r.deployment.fixedConsumer = r.deployment.fixedConsumer || pending+dead > 0
 		}
@@ -278,7 +285,8 @@ func (r *run) restart() {
 		r.expect(byPolling)
 	}
 	p, err := startProcess(r.app, r.queue, r.deployment)
-	if r.check(err); err == nil {
+	r.check(err)
+	if err == nil {
 		r.process = p
 	}
 }
@@ -287,7 +295,8 @@ func (r *run) pause() {
 	if r.paused {
 		return
 	}
-	switch r.paused = true; {
+	r.paused = true
+	switch {
 	case r.catchingUp: // the handlers that the previous pause delayed may still be waiting
 	case r.quiet > 0:
 		r.delayedFrom = r.lastVisible
@@ -304,7 +313,8 @@ func (r *run) resume() {
 	if !r.paused {
 		return
 	}
-	r.paused, r.catchingUp = false, true
+	r.paused = false
+	r.catchingUp = true
 	r.app.locked(func() { r.app.paused = false })
 	pauses, err := r.inbox.Pauses(r.ctx)
 	r.check(err)

@@ -142,7 +142,8 @@ func (s *sequence) String() string {
 func pick[T any](t *rapid.T, options ...T) T {
 	n := 0
 	for range 8 {
-		if n *= 2; rapid.Bool().Draw(t, "bit") {
+		n *= 2
+		if rapid.Bool().Draw(t, "bit") {
 			n++
 		}
 	}
@@ -185,7 +186,8 @@ func (s *sequence) drawStep(t *rapid.T, op string) step {
 		}
 		next.early = pick(t, false, false, true)
 		// Only adding Config.Service is invisible to a consumer that it renames. Any other rename is a new consumer.
-		if next.service = "shop"; op == setService && s.FixedConsumer {
+		next.service = "shop"
+		if op == setService && s.FixedConsumer {
 			next.service = pick(t, "shop", "", "store")
 		}
 	default:
@@ -201,12 +203,13 @@ func (s *sequence) drawStep(t *rapid.T, op string) step {
 			f := pick(t, healthy, outage)
 			e = s.addEvent(t, e.payment, &f)
 		default:
-			next.op, e = reissue, s.addEvent(t, e.payment, e.messages[len(e.messages)-1].fault)
+			next.op = reissue
+			e = s.addEvent(t, e.payment, e.messages[len(e.messages)-1].fault)
 		}
 		next.events = []*event{e}
 	}
 	next.accept = next.delivers() && (s.Subscriber == "inbox" || pick(t, false, false, false, true))
-	if op == reschedule || op == send && next.accept {
+	if op == reschedule || (op == send && next.accept) {
 		next.due = pick(t, "now", "now", "before the retries", "after the retries", "never")
 	}
 	return next

@@ -40,7 +40,8 @@ func TestB16_LatePartDoesNotHideAFailure(t *testing.T) {
 	s.Produce(t, keyed("a0"), keyed("a1"), keyed("a2"))
 	store := slowPostponer{s.store, make(chan func(), 1)}
 	cfg := router.Config{Inbox: store, EnableOutbox: router.Off}
-	cfg.Retry.Tries, cfg.Retry.Pauses = 1, []time.Duration{time.Hour}
+	cfg.Retry.Tries = 1
+	cfg.Retry.Pauses = []time.Duration{time.Hour}
 	r, err := router.New(cfg, s.log)
 	require.NoError(t, err)
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
@@ -77,7 +78,8 @@ func TestB16_ChainKeepsARedeliveredRecordDead(t *testing.T) {
 
 func redeliverDeadToChain(t *testing.T, application ...message.HandlerMiddleware) {
 	t.Parallel()
-	s, runs := newService(t, kafkatest.New(t, 1)), 0
+	s := newService(t, kafkatest.New(t, 1))
+	runs := 0
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: s.store, InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }, Logger: s.log},
 		Application: application,

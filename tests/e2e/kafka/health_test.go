@@ -62,7 +62,8 @@ func TestB16_C15_ClientsReturnToTheOtherSeeds(t *testing.T) {
 	first := kafkatest.NewFake(t, 1)
 	first.Brokers = append(first.Brokers, fmt.Sprint("127.0.0.1:", port))
 	s := withoutInbox(t, first)
-	subscriber, p := s.subscriber(kafka.SubscriberConfig{}), pubOpen(t, first, kafka.PublisherConfig{Timeout: pubTimeout})
+	subscriber := s.subscriber(kafka.SubscriberConfig{})
+	p := pubOpen(t, first, kafka.PublisherConfig{Timeout: pubTimeout})
 	s.subscribe(subscriber)
 	s.awaitReady(subscriber)
 	s.await(func() bool { return p.Ping(t.Context()) == nil })
@@ -79,7 +80,8 @@ func TestB16_C15_ClientsReturnToTheOtherSeeds(t *testing.T) {
 func TestB16_ReadinessWaitsForTheFirstAssignment(t *testing.T) {
 	t.Parallel()
 	s := withoutInbox(t, kafkatest.NewFake(t, 1))
-	joining, admit := make(chan struct{}), make(chan struct{})
+	joining := make(chan struct{})
+	admit := make(chan struct{})
 	noteJoin := sync.OnceFunc(func() { close(joining) }) // a control stays active while it sleeps
 	s.Fake.ControlKey(kmsg.JoinGroup.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 		s.Fake.DropControl()

@@ -64,7 +64,8 @@ func TestB18_IntakeKeepsRecordsThroughRetryAndReplay(t *testing.T) {
 	t.Parallel()
 	for name, subscriber := range intakeSubscribers {
 		t.Run(name, func(t *testing.T) {
-			s, fixed := newService(t, kafkatest.New(t, 2)), new(atomic.Bool)
+			s := newService(t, kafkatest.New(t, 2))
+			fixed := new(atomic.Bool)
 			keys := map[byte][]byte{'a': {0, 0xff}, 'b': {0, 0xfe}, 'c': {0, 0xfd}} // equal if sanitized as text
 			values := map[byte][]byte{'1': nil, '2': {}, '3': {0xff, 0}}
 			records := map[string]*kgo.Record{}

@@ -48,7 +48,8 @@ func (s *service) rebalance() {
 
 func TestB16_FailureFromWatermillKafkaLeavesTheBacklogInKafka(t *testing.T) {
 	t.Parallel()
-	s, fixed := newService(t, kafkatest.New(t, 2)), new(atomic.Bool)
+	s := newService(t, kafkatest.New(t, 2))
+	fixed := new(atomic.Bool)
 	s.send("a1")
 	stop := s.run(s.watermill(), failUntil(fixed))
 	s.awaitStored(inboxstore.Stored{Waiting: 1})
@@ -68,7 +69,9 @@ func TestB16_DeadMessageStaysDeadAfterARollback(t *testing.T) {
 	for name, orderingKey := range map[string]func(*message.Message) string{"default": nil, "OrderingKey": func(m *message.Message) string { return m.UUID }} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, cfg, keyless := newService(t, kafkatest.New(t, 1)), router.SubscriberConfig{OrderingKey: orderingKey}, keyed("b1")
+			s := newService(t, kafkatest.New(t, 1))
+			cfg := router.SubscriberConfig{OrderingKey: orderingKey}
+			keyless := keyed("b1")
 			keyless.Key = nil
 			s.Produce(t, keyed("a1"), keyless)
 			stop := s.run(router.Configure(s.native(), cfg), func(*message.Message) error { return middleware.Permanent(fixture.ErrPlanned) })
@@ -84,7 +87,8 @@ func TestB16_DeadMessageStaysDeadAfterARollback(t *testing.T) {
 
 func TestB16_DeadMessageRunsIfItIsPublishedAgain(t *testing.T) {
 	t.Parallel()
-	s, failed := newService(t, kafkatest.New(t, 1)), new(atomic.Bool)
+	s := newService(t, kafkatest.New(t, 1))
+	failed := new(atomic.Bool)
 	s.send("a1")
 	s.run(router.Configure(s.native(), router.SubscriberConfig{Ordered: router.On}), func(*message.Message) error {
 		if !failed.Swap(true) {
@@ -126,7 +130,8 @@ func TestB16_HeldFailuresDoNotBlockOtherPartitions(t *testing.T) {
 
 func TestB16_BlockedMessageKeepsItsWrappersValues(t *testing.T) {
 	t.Parallel()
-	s, fixed := newService(t, kafkatest.New(t, 2)), new(atomic.Bool)
+	s := newService(t, kafkatest.New(t, 2))
+	fixed := new(atomic.Bool)
 	s.send("a1")
 	stop := s.run(s.native(), failUntil(fixed))
 	s.awaitCommitted(1)
@@ -154,7 +159,9 @@ func (f *flaky) Unmarshal(r *kgo.Record) (*message.Message, error) {
 
 func TestB16_LateDecodingDoesNotFailOtherMessages(t *testing.T) {
 	t.Parallel()
-	s, letters, failed := newService(t, kafkatest.New(t, 1)), new(fake.Publisher), new(atomic.Bool)
+	s := newService(t, kafkatest.New(t, 1))
+	letters := new(fake.Publisher)
+	failed := new(atomic.Bool)
 	nackOnce := fake.Relay(func(m *message.Message, out chan<- *message.Message) {
 		if failed.Swap(true) {
 			out <- m
@@ -214,7 +221,8 @@ func TestB16_RevocationCountsNoAttempt(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"default", "shared", "leased", "batch"} {
 		t.Run(mode, func(t *testing.T) {
-			s, started := newService(t, kafkatest.NewFake(t, 1)), new(atomic.Bool)
+			s := newService(t, kafkatest.NewFake(t, 1))
+			started := new(atomic.Bool)
 			s.send("a1", "a2", "b1", "c1")
 			subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.RebalanceTimeout(2 * time.Second)}})
 			handle := func(ctx context.Context, messages []*message.Message) error {
@@ -249,7 +257,8 @@ func TestB16_RetryKeepsTheValuesOfATransformDecorator(t *testing.T) {
 	t.Parallel()
 	for name, subscriber := range map[string]func(*service) message.Subscriber{"watermill": (*service).watermill, "native": (*service).native} {
 		t.Run(name, func(t *testing.T) {
-			s, tenants := newService(t, kafkatest.New(t, 1)), make(chan any, 2)
+			s := newService(t, kafkatest.New(t, 1))
+			tenants := make(chan any, 2)
 			s.send("a1")
 			s.run(router.Configure(withTenant(t, subscriber(s)), router.SubscriberConfig{Retry: router.Retry{Pauses: []time.Duration{100 * time.Millisecond}}}), func(m *message.Message) error {
 				tenants <- m.Context().Value(tenantKey{})
@@ -264,7 +273,8 @@ func TestB16_RetryKeepsTheValuesOfATransformDecorator(t *testing.T) {
 // passOtherPartition waits until the latest replica has processed and committed a record of partition 1,
 // which gives it time to mishandle the records of partition 0.
 func (s *service) passOtherPartition() {
-	before, other := s.Committed(s.t, s.Name), keyed("z1")
+	before := s.Committed(s.t, s.Name)
+	other := keyed("z1")
 	other.Partition = 1
 	s.Produce(s.t, other)
 	s.await(func() bool { return slices.Contains(s.awaitProcessed(0), "z1") && s.Committed(s.t, s.Name) > before })
@@ -281,12 +291,14 @@ func TestB16_UnsafeSetupFailsAtStartup(t *testing.T) {
 	s := newService(t, kafkatest.New(t, 1))
 	ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
 	defer cancel()
-	r, subscriber := s.newRouter(router.Config{}), s.native()
+	r := s.newRouter(router.Config{})
+	subscriber := s.native()
 	r.AddConsumerHandler("billing", s.Name, subscriber, succeed)
 	r.AddConsumerHandler("shipping", s.Name, subscriber, succeed)
 	require.ErrorContains(t, r.Run(ctx), "its own ConsumerGroup")
 
-	r, subscriber = s.newRouter(router.Config{Strict: true}), s.native()
+	r = s.newRouter(router.Config{Strict: true})
+	subscriber = s.native()
 	r.AddConsumerHandler("c", s.Name, router.Configure(ownContext{subscriber}, router.SubscriberConfig{Ordered: router.On}), succeed)
 	require.ErrorContains(t, r.Run(ctx), "pass on the context")
 }

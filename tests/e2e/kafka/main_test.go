@@ -54,7 +54,8 @@ func newService(t *testing.T, topic *kafkatest.Topic) *service {
 }
 
 func (s *service) subscriber(cfg kafka.SubscriberConfig) *kafka.Subscriber {
-	cfg.Brokers, cfg.ConsumerGroup = s.Brokers, s.Name
+	cfg.Brokers = s.Brokers
+	cfg.ConsumerGroup = s.Name
 	cfg.Options = append(cfg.Options, kgo.HeartbeatInterval(100*time.Millisecond), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }))
 	subscriber, err := kafka.NewSubscriber(cfg, s.log)
@@ -67,7 +68,8 @@ func (s *service) native() message.Subscriber { return s.subscriber(kafka.Subscr
 
 func (s *service) watermill() message.Subscriber {
 	cfg := wmkafka.DefaultSaramaSubscriberConfig()
-	cfg.Consumer.Offsets.Initial, cfg.Consumer.MaxWaitTime = sarama.OffsetOldest, 100*time.Millisecond
+	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
+	cfg.Consumer.MaxWaitTime = 100 * time.Millisecond
 	subscriber, err := wmkafka.NewSubscriber(wmkafka.SubscriberConfig{
 		Brokers: s.Brokers, ConsumerGroup: s.Name, Unmarshaler: wmkafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg,
 	}, s.log)
@@ -101,8 +103,11 @@ func (s *service) recording(handle message.NoPublishHandlerFunc) message.NoPubli
 func (s *service) newRouter(cfg router.Config) *router.Router {
 	s.reader = metric.NewManualReader()
 	cfg.MeterProvider = metric.NewMeterProvider(metric.WithReader(s.reader))
-	cfg.Inbox, cfg.EnableOutbox, cfg.AcceptWarnings = s.store, router.Off, []string{"database_can_lose_messages"}
-	if cfg.Retry.Tries = 1; cfg.DeadLetter.Topic == "" {
+	cfg.Inbox = s.store
+	cfg.EnableOutbox = router.Off
+	cfg.AcceptWarnings = []string{"database_can_lose_messages"}
+	cfg.Retry.Tries = 1
+	if cfg.DeadLetter.Topic == "" {
 		cfg.Retry.Pauses = []time.Duration{time.Hour}
 	}
 	r, err := router.New(cfg, s.log)

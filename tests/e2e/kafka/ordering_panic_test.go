@@ -26,7 +26,8 @@ func panicsFor(ids string) func(*message.Message) string {
 
 func TestB16_PanicInOrderingKeyKeepsTheRecordsOrder(t *testing.T) {
 	t.Parallel()
-	byKey, byPartition := []string{"b1", "a1", "a2"}, []string{"a1", "a2", "b1"}
+	byKey := []string{"b1", "a1", "a2"}
+	byPartition := []string{"a1", "a2", "b1"}
 	for name, c := range map[string]struct {
 		subscriber func(*service) message.Subscriber
 		panics     string
@@ -43,7 +44,8 @@ func TestB16_PanicInOrderingKeyKeepsTheRecordsOrder(t *testing.T) {
 		"records have no key": {(*service).native, "a1 a2 b1", router.Auto, true, 3, byPartition},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, fixed := newService(t, kafkatest.New(t, 1)), new(atomic.Bool)
+			s := newService(t, kafkatest.New(t, 1))
+			fixed := new(atomic.Bool)
 			var records []*kgo.Record
 			for _, id := range byPartition {
 				record := keyed(id)

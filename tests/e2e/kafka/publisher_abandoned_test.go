@@ -27,7 +27,8 @@ func TestC15_FailedMessageIsNotRetriedInTheBackground(t *testing.T) {
 	for _, cause := range []string{"stalled", "canceled"} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
-			topic, unbuffered := kafkatest.NewFake(t, 1), make(pubUnbuffered, 100)
+			topic := kafkatest.NewFake(t, 1)
+			unbuffered := make(pubUnbuffered, 100)
 			p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: pubTimeout, Options: []kgo.Opt{kgo.WithHooks(unbuffered)}})
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()

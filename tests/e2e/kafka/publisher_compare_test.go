@@ -15,7 +15,8 @@ import (
 // Strict rejects a handler's own publisher only if it differs from the outbox's.
 func TestA27_KafkaPublishersDifferByTheirBrokers(t *testing.T) {
 	t.Parallel()
-	first, second := kafkatest.NewFake(t, 1), kafkatest.NewFake(t, 1)
+	first := kafkatest.NewFake(t, 1)
+	second := kafkatest.NewFake(t, 1)
 	for name, open := range map[string]func(*kafkatest.Topic) message.Publisher{
 		"native": func(topic *kafkatest.Topic) message.Publisher { return pubOpen(t, topic, kafka.PublisherConfig{}) },
 		"watermill-kafka": func(topic *kafkatest.Topic) message.Publisher {

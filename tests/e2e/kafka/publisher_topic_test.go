@@ -32,7 +32,8 @@ func TestC15_FirstPublishWaitsForANewTopic(t *testing.T) {
 // Otherwise the messages of a missing topic would occupy a forwarder's workers.
 func TestC15_OnlyTheFirstPublishWaitsForAMissingTopic(t *testing.T) {
 	t.Parallel()
-	topic, unbuffered := kafkatest.NewFake(t, 1), make(pubUnbuffered, 10_000)
+	topic := kafkatest.NewFake(t, 1)
+	unbuffered := make(pubUnbuffered, 10_000)
 	topic.Delete(t)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: time.Hour, Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.WithHooks(unbuffered)}})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -69,7 +70,8 @@ func TestC15_SilentSeedsDoNotFailAPublish(t *testing.T) {
 func TestC15_PublisherOutlivesTheSeedThatItChose(t *testing.T) {
 	t.Parallel()
 	topic := kafkatest.NewFake(t, 1)
-	a, b := proxytest.New(t, topic.Brokers[0]), proxytest.New(t, topic.Brokers[0])
+	a := proxytest.New(t, topic.Brokers[0])
+	b := proxytest.New(t, topic.Brokers[0])
 	p := pubOpen(t, &kafkatest.Topic{Brokers: []string{a.Address(), b.Address()}}, kafka.PublisherConfig{Timeout: fixture.Timeout})
 	require.NoError(t, p.Ping(t.Context()))
 	a.Cut()
@@ -111,7 +113,8 @@ func TestC15_CompactedTopicNamesTheMissingKey(t *testing.T) {
 
 func TestPublisherLogsAQuota(t *testing.T) {
 	t.Parallel()
-	topic, log := kafkatest.NewFake(t, 1), testlog.New()
+	topic := kafkatest.NewFake(t, 1)
+	log := testlog.New()
 	topic.Fake.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		topic.Fake.KeepControl()
 		produced, response := r.(*kmsg.ProduceRequest).Topics[0], r.ResponseKind().(*kmsg.ProduceResponse)

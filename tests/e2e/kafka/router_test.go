@@ -55,7 +55,8 @@ func TestB16_FailedMessageBlocksOnlyItsKey(t *testing.T) {
 		}, 1, 2, []string{"a2", "b1", "a1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, fixed := newService(t, kafkatest.New(t, 1)), new(atomic.Bool)
+			s := newService(t, kafkatest.New(t, 1))
+			fixed := new(atomic.Bool)
 			s.send("a1", "a2", "b1")
 			s.run(c.wrap(s.native()), failUntil(fixed))
 			s.awaitStored(inboxstore.Stored{Waiting: c.waiting})
@@ -91,7 +92,8 @@ func TestB16_SwitchingSubscribersKeepsTheOrderOfStoredMessages(t *testing.T) {
 		"to watermill-kafka":   {(*service).native, (*service).watermill},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, fixed := newService(t, kafkatest.New(t, 2)), new(atomic.Bool)
+			s := newService(t, kafkatest.New(t, 2))
+			fixed := new(atomic.Bool)
 			s.send("a1")
 			stop := s.run(order[0](s), failUntil(fixed))
 			s.awaitStored(inboxstore.Stored{Waiting: 1})
@@ -158,7 +160,8 @@ func (b *brittle) Unmarshal(r *kgo.Record) (*message.Message, error) {
 
 func TestA11_B16_UndecodableRecordIsDeadOnce(t *testing.T) {
 	t.Parallel()
-	s, unmarshaler := newService(t, kafkatest.New(t, 1)), new(brittle)
+	s := newService(t, kafkatest.New(t, 1))
+	unmarshaler := new(brittle)
 	cfg := kafka.SubscriberConfig{Unmarshaler: unmarshaler}
 	s.send("a1", "a2")
 	stop := s.run(s.subscriber(cfg), succeed)
@@ -184,7 +187,8 @@ func TestA11_B16_UndecodableRecordIsDeadOnce(t *testing.T) {
 
 func TestB16_UndecodableRecordWaitsWithoutARouter(t *testing.T) {
 	t.Parallel()
-	s, unmarshaler := withoutInbox(t, kafkatest.New(t, 1)), new(brittle)
+	s := withoutInbox(t, kafkatest.New(t, 1))
+	unmarshaler := new(brittle)
 	s.send("a1", "a2", "b1")
 	messages := s.subscribe(s.subscriber(kafka.SubscriberConfig{Unmarshaler: unmarshaler}))
 	expect(t, messages, "b1").Ack()
@@ -200,7 +204,8 @@ func (c *fetchCounter) OnFetchRecordBuffered(*kgo.Record) { c.Add(1) }
 
 func TestB16_PausedConsumerStaysInTheGroupAndReportsItsLag(t *testing.T) {
 	t.Parallel()
-	s, fetched := newService(t, kafkatest.New(t, 1)), new(fetchCounter)
+	s := newService(t, kafkatest.New(t, 1))
+	fetched := new(fetchCounter)
 	_, err := s.store.Pause(t.Context(), inbox.Pause{Name: "c"})
 	require.NoError(t, err)
 	s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.WithHooks(fetched)}}), succeed)

@@ -30,7 +30,8 @@ func TestA20_KafkaSubscriptionsLeaveTheirGroupTogether(t *testing.T) {
 			case "watermill-kafka":
 				idle = s.watermill()
 			}
-			running, release := make(chan *message.Message, 10), make(chan struct{})
+			running := make(chan *message.Message, 10)
+			release := make(chan struct{})
 			stop := s.start(router.Config{CloseTimeout: time.Minute}, func(r *router.Router) {
 				r.AddConsumerHandler("idle", other, idle, succeed)
 				r.AddConsumerHandler("c", s.Name, busy, s.recording(func(msg *message.Message) error {

@@ -164,7 +164,8 @@ func TestB16_RecreatedTopicIsReadFromTheStartWithNewIDs(t *testing.T) {
 	// With this version, a commit names its topic instead of the topic's ID.
 	messages := s.subscribe(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}}))
 	old := receive(t, messages)
-	committing, recreated := make(chan struct{}), make(chan struct{})
+	committing := make(chan struct{})
+	recreated := make(chan struct{})
 	noteCommit := sync.OnceFunc(func() { close(committing) }) // a control stays active while it sleeps
 	s.Fake.ControlKey(kmsg.OffsetCommit.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 		s.Fake.DropControl()
@@ -231,7 +232,8 @@ func TestB16_MemoryDoesNotGrowWithTheBacklog(t *testing.T) {
 	small := fixture.Size(5_000, 50_000)
 	for name, keys := range map[string]int{"every record waits for the hung record": 1, "other keys pass the hung record": 1000} {
 		t.Run(name, func(t *testing.T) {
-			few, many := heapBehindHungRecord(t, small, keys), heapBehindHungRecord(t, 10*small, keys)
+			few := heapBehindHungRecord(t, small, keys)
+			many := heapBehindHungRecord(t, 10*small, keys)
 			t.Logf("peak heap: %.1f MiB with %d records, %.1f MiB with ten times as many", few, small, many)
 			require.Less(t, many, few+12, "the larger backlog has at least 24 MiB")
 		})
@@ -245,17 +247,20 @@ func heapBehindHungRecord(t *testing.T, backlog, keys int) (peak float64) {
 	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.DefaultProduceTopic(s.Name),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
-	records, value := make([]*kgo.Record, backlog), make([]byte, 500)
+	records := make([]*kgo.Record, backlog)
+	value := make([]byte, 500)
 	for i := range records {
 		records[i] = &kgo.Record{Key: fmt.Append(nil, i%keys), Value: value}
 	}
 	require.NoError(t, producer.ProduceSync(t.Context(), records...).FirstErr())
 	producer.Close()
-	before, subscriber := heap(), s.native()
+	before := heap()
+	subscriber := s.native()
 	messages := s.subscribe(subscriber)
 	hung := receive(t, messages)
 	for i := range backlog - backlog/keys {
-		if receive(t, messages).Ack(); i%(backlog/5) == 0 {
+		receive(t, messages).Ack()
+		if i%(backlog/5) == 0 {
 			peak = max(peak, heap()-before)
 		}
 	}
@@ -284,7 +289,8 @@ func TestB16_CompressedBacklogIsNotBufferedWhole(t *testing.T) {
 		require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
 	}
 	producer.Close()
-	before, messages := heap(), s.subscribe(s.native())
+	before := heap()
+	messages := s.subscribe(s.native())
 	first := expect(t, messages, "a0")
 	require.Less(t, heap()-before, 110.0, "the backlog has 143 MiB")
 	first.Ack()

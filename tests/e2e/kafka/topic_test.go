@@ -67,12 +67,14 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 			s.send("a1", "a2")
 			s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(c.versions)}}), succeed)
 			s.awaitProcessed(2)
-			if s.await(func() bool { return fault.Hits() > 0 }); !c.uncommitted {
+			s.await(func() bool { return fault.Hits() > 0 })
+			if !c.uncommitted {
 				fault.Remove()
 				s.awaitCommitted(2)
 			}
 
-			fetching, recreated := make(chan struct{}), make(chan struct{})
+			fetching := make(chan struct{})
+			recreated := make(chan struct{})
 			noteFetch := sync.OnceFunc(func() { close(fetching) }) // a control stays active while it sleeps
 			s.Fake.ControlKey(kmsg.Fetch.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 				s.Fake.DropControl()

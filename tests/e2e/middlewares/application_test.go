@@ -42,7 +42,8 @@ type application struct {
 
 // newMessage returns a message of an order. Two tenants use each order key.
 func (a *application) newMessage(id string, order int, quirk string) *message.Message {
-	tenant, key := "tenant-"+strconv.Itoa(order%2), "order-"+strconv.Itoa(order/2)
+	tenant := "tenant-" + strconv.Itoa(order%2)
+	key := "order-" + strconv.Itoa(order/2)
 	msg := message.NewMessage(id, []byte(tenant+" "+key))
 	msg.Metadata = message.Metadata{"order": strconv.Itoa(order), "id": id, "tenant": tenant, "key": key, "quirk": quirk}
 	if a.has("claim check") {
@@ -75,7 +76,7 @@ func (a *application) handle(msg *message.Message) error {
 	a.record(started, msg.Metadata, "")
 	a.runOf(msg).handlerStarted = true
 	tenant, _ := ctx.Value(tenantKey{}).(string)
-	if string(msg.Payload) != msg.Metadata["tenant"]+" "+msg.Metadata["key"] || a.has("tenant") && tenant != msg.Metadata["tenant"] {
+	if string(msg.Payload) != msg.Metadata["tenant"]+" "+msg.Metadata["key"] || (a.has("tenant") && tenant != msg.Metadata["tenant"]) {
 		a.record(wrongInput, msg.Metadata, fmt.Sprintf("payload %q, tenant %q", msg.Payload, tenant))
 	}
 	if err := a.callProvider(ctx); err != nil {

@@ -70,7 +70,8 @@ func (r *recorder) outermost(next message.HandlerFunc) message.HandlerFunc {
 func (r *recorder) outside(name string) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			current, seen := r.runOf(msg), noSuccess
+			current := r.runOf(msg)
+			seen := noSuccess
 			current.inner = noSuccess
 			defer func() { current.inner = seen }()
 			produced, err := next(msg)
@@ -96,8 +97,10 @@ func (r *recorder) outside(name string) message.HandlerMiddleware {
 // innermost records why the handler did not start.
 func (r *recorder) innermost(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		current, ctx := r.runOf(msg), msg.Context()
-		current.passed, current.handlerStarted = true, false
+		current := r.runOf(msg)
+		ctx := msg.Context()
+		current.passed = true
+		current.handlerStarted = false
 		produced, err := next(msg)
 		switch {
 		case current.handlerStarted:

@@ -35,7 +35,8 @@ type runner interface {
 
 // startProcess runs a new router with new middlewares.
 func startProcess(app *application, s store, q *queue) (stop func() error, err error) {
-	build, source := newRouter, &subscriber{queue: q}
+	build := newRouter
+	source := &subscriber{queue: q}
 	if app.Chain {
 		build = newChain
 	}

@@ -3,7 +3,8 @@ package middlewares_test
 // violations returns the first event that breaks each rule.
 func violations(s sequence, h history) map[string]event {
 	found := map[string]event{}
-	charges, drops := h.of(charged), h.of(dropped)
+	charges := h.of(charged)
+	drops := h.of(dropped)
 	// A message that has passed the middlewares has not only waited. They may mistake its next run for a duplicate.
 	failures := h.of(failed, rejected, stopped)
 	if s.Strict {

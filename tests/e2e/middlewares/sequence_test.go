@@ -75,7 +75,7 @@ var sequenceGenerator = rapid.Custom(func(t *rapid.T) sequence {
 	}
 	c.Strict = !c.Chain && pick(t, false, true)
 	for _, name := range rapid.Permutation(middlewareNames).Draw(t, "stack") {
-		if name == "tenant" && c.Key == "context" || name == "claim check" && c.Key == "payload" || pick(t, false, true) {
+		if (name == "tenant" && c.Key == "context") || (name == "claim check" && c.Key == "payload") || pick(t, false, true) {
 			c.Stack = append(c.Stack, name)
 		}
 	}

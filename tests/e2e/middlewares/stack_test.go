@@ -95,7 +95,7 @@ func (a *application) audit(next message.HandlerFunc) message.HandlerFunc {
 func dropExpired(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		sentAt, err := time.Parse(time.RFC3339Nano, msg.Metadata["sent_at"])
-		if err != nil || msg.Metadata["quirk"] == "expiring" && time.Since(sentAt) > lifetime {
+		if err != nil || (msg.Metadata["quirk"] == "expiring" && time.Since(sentAt) > lifetime) {
 			return nil, err
 		}
 		return next(msg)

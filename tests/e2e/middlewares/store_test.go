@@ -65,7 +65,8 @@ type outage struct {
 
 func (o *outage) wrap(b uow.Beginner, d dialect.Dialect) *uow.UnitOfWork {
 	classify := d.Classify
-	o.Beginner, d.Classify = b, func(err error) dialect.Class {
+	o.Beginner = b
+	d.Classify = func(err error) dialect.Class {
 		if errors.Is(err, errStoreDown) {
 			return dialect.Infrastructure
 		}

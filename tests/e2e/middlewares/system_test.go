@@ -81,14 +81,18 @@ func (s *system) apply(step step) {
 
 func (s *system) send(step step) {
 	s.sent++
-	id, order := fmt.Sprint("m", s.sent), len(s.orders)
+	id := fmt.Sprint("m", s.sent)
+	order := len(s.orders)
 	if order == 0 {
 		step.op = send
 	}
 	if step.op == send {
 		s.orders = append(s.orders, s.app.newMessage(id, order, step.quirk))
-	} else if order = step.order % order; step.op == resendNewID {
-		s.orders[order] = s.app.newMessage(id, order, s.orders[order].Metadata["quirk"])
+	} else {
+		order = step.order % order
+		if step.op == resendNewID {
+			s.orders[order] = s.app.newMessage(id, order, s.orders[order].Metadata["quirk"])
+		}
 	}
 	msg := s.orders[order].Copy()
 	msg.Metadata.Set("sent_at", time.Now().Format(time.RFC3339Nano))
@@ -109,7 +113,8 @@ func (s *system) setPaused(op operation) {
 	}
 	s.setStore(storeUp)
 	var err error
-	if s.paused = op == pause; s.paused {
+	s.paused = op == pause
+	if s.paused {
 		_, err = s.store.Pause(s.ctx, inbox.Pause{Name: consumer})
 		s.app.record(stepBegan, nil, string(op))
 	} else {
@@ -155,7 +160,8 @@ func (s *system) drain() {
 		unacked := s.queue.len()
 		stored, err := s.store.Stored(s.ctx, consumer)
 		require.NoError(s.t, err)
-		if s.listDead(); unacked == 0 && stored.Accepted+stored.Leased+stored.Waiting == 0 {
+		s.listDead()
+		if unacked == 0 && stored.Accepted+stored.Leased+stored.Waiting == 0 {
 			return
 		}
 		if time.Now().After(deadline) {

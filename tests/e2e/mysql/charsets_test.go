@@ -21,7 +21,8 @@ import (
 )
 
 func TestD6_PoolSetsEveryCharacterSet(t *testing.T) {
-	dsn, tables := servicetest.MySQLDSN(t), way{dialect: dialect.MySQL}
+	dsn := servicetest.MySQLDSN(t)
+	tables := way{dialect: dialect.MySQL}
 	tables.createTables(t, openOne(t, dsn))
 	for _, setting := range []string{
 		"collation_connection=utf8_unicode_ci", "character_set_connection=latin1", "character_set_connection=binary", "character_set_connection=utf16",
@@ -45,7 +46,9 @@ func TestD6_PoolSetsEveryCharacterSet(t *testing.T) {
 // requireEveryByte checks keys, payloads and metadata that a conversion would change.
 func requireEveryByte(t *testing.T, work *uow.UnitOfWork) {
 	t.Helper()
-	ctx, in, out := t.Context(), inboxstore.New(work), outboxstore.New(work)
+	ctx := t.Context()
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	require.NoError(t, work.Do(ctx, func(ctx context.Context) error {
 		for id, key := range map[string]string{"1": "👍", "2": "🎉"} {
 			outcome, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id, IdempotencyKey: key})
@@ -77,7 +80,8 @@ func requireEveryByte(t *testing.T, work *uow.UnitOfWork) {
 // Under Strict, such a pool must accept the warning about its missing deadlock guard. That must not
 // hide the error.
 func TestA27_WrongCharacterSetIsLoggedAndStarts(t *testing.T) {
-	dsn, tables := servicetest.MySQLDSN(t), way{dialect: dialect.MySQL}
+	dsn := servicetest.MySQLDSN(t)
+	tables := way{dialect: dialect.MySQL}
 	tables.createTables(t, openOne(t, dsn))
 	for setting, cause := range map[string]string{
 		"charset=utf8mb4":                                             "",
@@ -88,7 +92,8 @@ func TestA27_WrongCharacterSetIsLoggedAndStarts(t *testing.T) {
 		"character_set_connection=latin1&character_set_results=ascii": "character_set_connection is latin1 and character_set_results is ascii",
 	} {
 		t.Run(setting, func(t *testing.T) {
-			db, log := unguarded(t, dsn, "?"+setting), testlog.New()
+			db := unguarded(t, dsn, "?"+setting)
+			log := testlog.New()
 			tables.resetTables(t, db)
 			work := uow.New(uow.SQL(db), dialect.MySQL).WithIsolation(sql.LevelReadCommitted)
 			r, err := router.New(router.Config{Inbox: inboxstore.New(work), Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, log)

@@ -31,7 +31,8 @@ type report struct {
 
 // A14: the CLI works on MySQL and MariaDB, from migration to replay. The grants that it recommends are sufficient.
 func TestA14_CommandLine(t *testing.T) {
-	dsn, program := servicetest.MySQLDSN(t), filepath.Join(t.TempDir(), "watermill-inbox")
+	dsn := servicetest.MySQLDSN(t)
+	program := filepath.Join(t.TempDir(), "watermill-inbox")
 	// Unlike "go build", "go run" caches the linked executable.
 	build := exec.CommandContext(t.Context(), "go", "run", "-exec", "cp", "../../../cmd/watermill-inbox", program)
 	out, err := build.CombinedOutput()
@@ -87,7 +88,8 @@ func TestA14_CommandLine(t *testing.T) {
 
 	cfg, err := mysql.ParseDSN(dsn)
 	require.NoError(t, err)
-	owner, user := openOne(t, dsn), "`"+cfg.DBName+"`@`%`"
+	owner := openOne(t, dsn)
+	user := "`" + cfg.DBName + "`@`%`"
 	exec := func(statement string) {
 		t.Helper()
 		_, err := owner.Exec(statement)
@@ -96,7 +98,8 @@ func TestA14_CommandLine(t *testing.T) {
 	exec("CREATE USER " + user + " IDENTIFIED BY 'hunter2'")
 	defer exec("DROP USER " + user)
 	restricted := *cfg
-	restricted.User, restricted.Passwd = cfg.DBName, "hunter2"
+	restricted.User = cfg.DBName
+	restricted.Passwd = "hunter2"
 	failed(restricted.FormatDSN(), "connection")
 	exec(fmt.Sprintf("GRANT SELECT ON `%s`.* TO %s", cfg.DBName, user))
 	cause, remedy := failed(restricted.FormatDSN(), "privileges")

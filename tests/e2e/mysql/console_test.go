@@ -93,11 +93,13 @@ func (p page) every(t *testing.T) {
 	for _, key := range []string{"", "-keyed"} {
 		for id, due := range map[string]time.Time{"accepted": {}, "later": time.Now().Add(2 * time.Hour)} {
 			e := accepted(id + key)
-			e.OrderingKey, e.DueAt = key+id, due
+			e.OrderingKey = key + id
+			e.DueAt = due
 			_, err = p.inbox.AcceptOwn(t.Context(), e)
 			require.NoError(t, err)
 			staged := order(map[string]string{"accepted": "staged", "later": "tomorrow"}[id] + key)
-			staged.OrderingKey, staged.DueAt = key+id, due
+			staged.OrderingKey = key + id
+			staged.DueAt = due
 			_, err = p.outbox.AppendOwn(t.Context(), staged)
 			require.NoError(t, err)
 		}
@@ -109,7 +111,8 @@ func (p page) every(t *testing.T) {
 	queue := outboxstore.NewQueue(p.work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql", Scope: "shipping"})
 	for _, key := range []string{"", "-keyed"} {
 		e := accepted("running" + key)
-		e.Consumer, e.OrderingKey = "shipping", key
+		e.Consumer = "shipping"
+		e.OrderingKey = key
 		_, err = p.inbox.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
 		claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "worker", Limit: 1, Lease: time.Hour})
@@ -196,7 +199,8 @@ func (p page) counts(t *testing.T) (counts []string) {
 	_, rows, _ := strings.Cut(backlog, "<tbody>")
 	rows, _, _ = strings.Cut(rows, "</tbody>")
 	for row := range strings.SplitSeq(rows, "</tr>") {
-		if row = strings.Join(strings.Fields(tag.ReplaceAllString(row, " ")), " "); row != "" {
+		row = strings.Join(strings.Fields(tag.ReplaceAllString(row, " ")), " ")
+		if row != "" {
 			counts = append(counts, ago.ReplaceAllString(row, "T"))
 		}
 	}
@@ -262,12 +266,16 @@ func TestE1_PagesFollowEachOther(t *testing.T) {
 		for i := range 120 {
 			id := fmt.Sprintf("m-%03d", i)
 			dead := died("dead-"+id, "")
-			dead.Consumer, dead.Error = consumers[i%3], fmt.Sprint("error ", i%2)
+			dead.Consumer = consumers[i%3]
+			dead.Error = fmt.Sprint("error ", i%2)
 			require.NoError(t, p.inbox.Bury(t.Context(), dead))
-			waits, staged := accepted(id), order(id)
-			waits.Consumer, waits.Topic = consumers[i%3], `it's "a" \topic`
+			waits := accepted(id)
+			staged := order(id)
+			waits.Consumer = consumers[i%3]
+			waits.Topic = `it's "a" \topic`
 			if i%4 == 0 {
-				waits.OrderingKey, staged.OrderingKey = id, id
+				waits.OrderingKey = id
+				staged.OrderingKey = id
 			}
 			_, err := p.inbox.AcceptOwn(t.Context(), waits)
 			require.NoError(t, err)

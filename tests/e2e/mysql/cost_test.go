@@ -32,7 +32,8 @@ func size(quick, full int) int {
 // numbers returns a subquery that yields i from 1 to n. It avoids recursion, which the servers limit to 1,000 steps.
 func numbers(n int) string {
 	const digit = `(SELECT 0 AS d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)`
-	sum, from := "1", ""
+	sum := "1"
+	from := ""
 	for place, power := 0, 1; power < n; place, power = place+1, power*10 {
 		sum += fmt.Sprintf(" + %d * d%d.d", power, place)
 		if from != "" {
@@ -69,7 +70,8 @@ func (r reader) total(t *testing.T) (n int) {
 // atMost runs an operation and checks that it reads at most the given number of rows.
 func (r reader) atMost(t *testing.T, rows int, name string, operation func() error) {
 	t.Helper()
-	before, began := r.total(t), time.Now()
+	before := r.total(t)
+	began := time.Now()
 	require.NoError(t, operation(), name)
 	took := time.Since(began)
 	read := r.total(t) - before
@@ -83,7 +85,8 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 	file, name, _ := strings.Cut(statement, " ")
 	queries, err := dialect.MySQL.Load(file)
 	require.NoError(t, err)
-	work, undo := uow.New(uow.SQL(r.db), dialect.MySQL), errors.New("undo")
+	work := uow.New(uow.SQL(r.db), dialect.MySQL)
+	undo := errors.New("undo")
 	r.atMost(t, rows, statement, func() error {
 		err := work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := work.StoreConn(ctx)

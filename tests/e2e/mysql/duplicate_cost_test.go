@@ -18,7 +18,8 @@ func TestA1_DuplicateWithoutAKeyNeedsNoTemporaryTable(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	work := uow.New(uow.SQL(db), dialect.MySQL)
-	store, key := inboxstore.New(work), inbox.Key{Consumer: "billing", MessageID: "m", Tenant: "acme"}
+	store := inboxstore.New(work)
+	key := inbox.Key{Consumer: "billing", MessageID: "m", Tenant: "acme"}
 	begin := func(want inbox.Outcome) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			outcome, err := store.TryBegin(ctx, key)
@@ -32,7 +33,9 @@ func TestA1_DuplicateWithoutAKeyNeedsNoTemporaryTable(t *testing.T) {
 	}
 	begin(inbox.Fresh)
 
-	first, before := created(), created() // SHOW STATUS may create a temporary table itself
+	// SHOW STATUS may create a temporary table itself
+	first := created()
+	before := created()
 	begin(inbox.Duplicate)
 	seen, err := store.Seen(t.Context(), key)
 	require.NoError(t, err)

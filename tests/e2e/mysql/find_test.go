@@ -26,7 +26,9 @@ func longest(end string) string {
 func TestB8_LongestNames(t *testing.T) {
 	_, work, in := openInbox(t, "")
 	out := outboxstore.New(work)
-	id, key, tenant := longest("1"), longest("k"), longest("t")
+	id := longest("1")
+	key := longest("k")
+	tenant := longest("t")
 	for _, end := range []string{"1", "2"} {
 		require.NoError(t, in.Bury(t.Context(), inbox.Dead{
 			Consumer: longest(end), MessageID: id, Tenant: tenant, IdempotencyKey: key, Topic: longest(end), Payload: []byte("x"), Error: longest(end), Attempts: 1,

@@ -122,7 +122,8 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 // A5: a deadlock is detected even if it first surfaces in Rows.Close, whose error callers usually ignore.
 func TestA5_DeadlockWhereRowsAreClosed(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
-	db, other := openOne(t, dsn), openOne(t, dsn)
+	db := openOne(t, dsn)
+	other := openOne(t, dsn)
 	execute(t, other, `CREATE TABLE written (n INT)`, `CREATE TABLE locked (id INT PRIMARY KEY, pad MEDIUMTEXT)`)
 	for id := range 60 {
 		_, err := other.Exec(`INSERT INTO locked VALUES (?, ?)`, id, strings.Repeat("x", 200_000)) // larger than the socket buffers in total
@@ -185,7 +186,8 @@ func TestA19_HandlerThatWritesWhileItReads(t *testing.T) {
 // A7: the handler is retried after a row lock timeout.
 func TestA7_HandlerWaitsForARow(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
-	db, other := openOne(t, dsn+"?innodb_lock_wait_timeout=1"), openOne(t, dsn)
+	db := openOne(t, dsn+"?innodb_lock_wait_timeout=1")
+	other := openOne(t, dsn)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	execute(t, other, `CREATE TABLE stock (n INT)`, `INSERT INTO stock VALUES (5)`)
 	holder, err := other.Begin()
@@ -194,7 +196,8 @@ func TestA7_HandlerWaitsForARow(t *testing.T) {
 	require.NoError(t, err)
 	runs := 0
 	require.NoError(t, handled(db, func(tx *sql.Tx, _ *message.Message) error {
-		if runs++; runs == 2 {
+		runs++
+		if runs == 2 {
 			require.NoError(t, holder.Rollback())
 		}
 		_, err := tx.Exec(`UPDATE stock SET n = n - 1`)
@@ -246,7 +249,8 @@ func TestB4_GreatMessageIsKept(t *testing.T) {
 	dead := inbox.Dead{Consumer: "billing", MessageID: "m", Topic: "orders", Payload: []byte(strings.Repeat("\\", size)), Error: "no"}
 	require.NoError(t, store.Bury(t.Context(), dead))
 	require.Equal(t, size, count(t, db, `SELECT LENGTH(payload) FROM inbox_stored`))
-	dead.MessageID, dead.Payload = "greater", make([]byte, 3*size)
+	dead.MessageID = "greater"
+	dead.Payload = make([]byte, 3*size)
 	err := store.Bury(t.Context(), dead)
 	require.Error(t, err)
 	require.False(t, errors.Is(err, sql.ErrConnDone) || dialect.Connection(err), "it says what is wrong: %v", err)

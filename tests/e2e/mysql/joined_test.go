@@ -73,7 +73,8 @@ func runCounter(dsn, setup string) error {
 		if _, err := tx.ExecContext(msg.Context(), `UPDATE counter SET n = ?`, n+1); err != nil {
 			return err
 		}
-		if writes++; writes == 14 {
+		writes++
+		if writes == 14 {
 			self, _ := os.FindProcess(os.Getpid())
 			_ = self.Kill()
 			select {}
@@ -109,7 +110,8 @@ func TestA16_CounterIsExactAfterKills(t *testing.T) {
 			run := func(setup string) (exitCode int) {
 				service := exec.CommandContext(ctx, os.Args[0])
 				service.Env = append(os.Environ(), counterDSN+"="+dsn, counterSetup+"="+setup)
-				service.Stdout, service.Stderr = &output, &output
+				service.Stdout = &output
+				service.Stderr = &output
 				_ = service.Run()
 				require.NoError(t, ctx.Err(), "%s", &output)
 				return service.ProcessState.ExitCode()

@@ -105,7 +105,8 @@ func (w way) createTables(t testing.TB, db *sql.DB) {
 
 func comment(statement string) bool {
 	for line := range strings.Lines(statement) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "--") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "--") {
 			return false
 		}
 	}

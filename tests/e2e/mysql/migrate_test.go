@@ -86,13 +86,15 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 }
 
 func TestD3_ManyAtOnce(t *testing.T) {
-	dsn, elsewhere := servicetest.MySQLDSN(t), servicetest.MySQLDSN(t)
+	dsn := servicetest.MySQLDSN(t)
+	elsewhere := servicetest.MySQLDSN(t)
 	db := openOne(t, dsn)
 	var schema string
 	require.NoError(t, db.QueryRow(`SELECT DATABASE()`).Scan(&schema))
 	var all sync.WaitGroup
 	for range 4 {
-		here, there := openOne(t, dsn), openOne(t, elsewhere)
+		here := openOne(t, dsn)
+		there := openOne(t, elsewhere)
 		all.Go(func() { assert.NoError(t, migrate.Up(t.Context(), here, dialect.MySQL)) })
 		all.Go(func() {
 			assert.NoError(t, migrate.Up(t.Context(), there, dialect.MySQL.WithNames(dialect.Names{Schema: schema})))
@@ -179,7 +181,8 @@ func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 		_, err := owner.Exec("DROP USER " + user)
 		require.NoError(t, err)
 	}()
-	cfg.User, cfg.Passwd = cfg.DBName, ""
+	cfg.User = cfg.DBName
+	cfg.Passwd = ""
 	restricted := openOne(t, cfg.FormatDSN())
 
 	require.ErrorContains(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")

@@ -144,7 +144,8 @@ func TestA5_HandlerThatSwallowsADeadlock(t *testing.T) {
 // transaction on the connection works.
 func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
-	db, other := openOne(t, dsn), openOne(t, dsn)
+	db := openOne(t, dsn)
+	other := openOne(t, dsn)
 	for _, statement := range []string{`CREATE TABLE locked (id INT PRIMARY KEY, n INT)`, `INSERT INTO locked VALUES (1, 0), (2, 0), (3, 0), (4, 0)`} {
 		_, err := other.Exec(statement)
 		require.NoError(t, err)
@@ -195,7 +196,8 @@ func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 // reports column types.
 func TestPreparedStatementsAndColumns(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
-	db, other := openOne(t, dsn), openOne(t, dsn)
+	db := openOne(t, dsn)
+	other := openOne(t, dsn)
 	for _, statement := range []string{`CREATE TABLE locked (id INT PRIMARY KEY, n INT)`, `INSERT INTO locked VALUES (1, 0), (2, 0), (3, 0), (4, 0)`} {
 		_, err := other.Exec(statement)
 		require.NoError(t, err)

@@ -18,7 +18,8 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	const rows, topicKey = 2000, "(topic orders)"
-	serial, keyed := rowformat.RetryQueue("serial"), rowformat.RetryQueue("keyed")
+	serial := rowformat.RetryQueue("serial")
+	keyed := rowformat.RetryQueue("keyed")
 	for i, queue := range [][2]string{{serial, "'" + topicKey + "'"}, {keyed, "IF(i = 1, 'scheduled', CONCAT('key-', i % 500))"}, {"keyed", "'scheduled'"}} {
 		_, err := db.Exec(fmt.Sprintf(`INSERT INTO inbox_stored (seq, consumer, ordering_key, lane, topic, message_id, payload, metadata, due_at)
 			SELECT %d + i, '%s', %[3]s, %[3]s, 'orders', i, 'x', '{}', %s + IF(i = 1, 0, 86400000000) FROM %s`, i*rows, queue[0], queue[1], micros, numbers(rows)))

@@ -92,7 +92,8 @@ var (
 
 // fixedArguments returns values for the arguments that must be a number or JSON, by argument number.
 func fixedArguments(step dialect.Step) map[int]any {
-	fixed, before := map[int]any{}, strings.Split(step.Text, "?")
+	fixed := map[int]any{}
+	before := strings.Split(step.Text, "?")
 	for i, number := range step.Args {
 		if beforeLimit.MatchString(before[i]) {
 			fixed[number] = 2

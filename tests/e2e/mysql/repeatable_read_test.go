@@ -74,7 +74,9 @@ func plain(id string) []outboxstore.Envelope { return []outboxstore.Envelope{ord
 
 func keyed(id string) []outboxstore.Envelope {
 	e := order(id)
-	e.Tenant, e.IdempotencyKey, e.OrderingKey = "acme", id, id
+	e.Tenant = "acme"
+	e.IdempotencyKey = id
+	e.OrderingKey = id
 	return []outboxstore.Envelope{e}
 }
 
@@ -268,12 +270,13 @@ func set(table, assignments string) step {
 
 func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 	var (
-		stored, staged = accept(keyed, inboxstore.Accepted), enqueue(keyed, outboxstore.Enqueued)
-		begun          = tryBegin(keyed, inbox.Fresh)
-		cancelIn       = change("inbox.Cancel", inbox.StateCanceled)
-		cancelOut      = change("outbox.Cancel", inbox.StateCanceled)
-		publish        = set("outbox_messages", `state = 'forwarded', attempt = 1, finished_at = 1, lane = NULL`)
-		expiredLease   = func(_ context.Context, s service, id string) {
+		stored       = accept(keyed, inboxstore.Accepted)
+		staged       = enqueue(keyed, outboxstore.Enqueued)
+		begun        = tryBegin(keyed, inbox.Fresh)
+		cancelIn     = change("inbox.Cancel", inbox.StateCanceled)
+		cancelOut    = change("outbox.Cancel", inbox.StateCanceled)
+		publish      = set("outbox_messages", `state = 'forwarded', attempt = 1, finished_at = 1, lane = NULL`)
+		expiredLease = func(_ context.Context, s service, id string) {
 			execute(s.T, s.db, `INSERT INTO inbox_messages (consumer, message_id, state, receipt, lease_until) VALUES ('billing', '`+id+`', 'l', 'r', 1)`)
 		}
 		discard = func(_ context.Context, s service, id string) {
@@ -353,7 +356,7 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 			}
 			mariaDB := count(t, db, `SELECT VERSION() LIKE '%MariaDB%'`) == 1
 			for n, c := range cases {
-				if c.slow && rows > 0 || c.mariaDBOnly && !mariaDB {
+				if (c.slow && rows > 0) || (c.mariaDBOnly && !mariaDB) {
 					continue
 				}
 				t.Run(c.name, func(t *testing.T) {
@@ -364,7 +367,8 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 					s := newService(t, db)
 					// No other ID sorts between the IDs of a case, so they share every gap.
 					id := func(last string) string { return fmt.Sprintf("m%02d-%s", n, last) }
-					ids, others := []string{id("3"), id("4")}, unrelated
+					ids := []string{id("3"), id("4")}
+					others := unrelated
 					if c.gap {
 						others = producers
 					}
@@ -421,7 +425,8 @@ func fillTables(t *testing.T, db *sql.DB, rows int) {
 func TestB2_UnitsOfWorkAtRepeatableReadDoNotWait(t *testing.T) {
 	db := unguarded(t, servicetest.MySQLDSN(t), "?innodb_lock_wait_timeout=1")
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
-	s, stored := newService(t, db), accept(plain, inboxstore.Accepted)
+	s := newService(t, db)
+	stored := accept(plain, inboxstore.Accepted)
 	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 		stored(ctx, s, "m1")
 		stored(t.Context(), s, "m2")

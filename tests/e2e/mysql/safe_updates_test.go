@@ -19,7 +19,8 @@ func TestSafeUpdates(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t)+"?sql_safe_updates=1")
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	work := uow.New(uow.SQL(db), dialect.MySQL)
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 
 	_, err := out.AppendOwn(t.Context(), order("1"), order("2"))
 	require.NoError(t, err)

@@ -43,7 +43,8 @@ func TestA5_A21_NeighboursOfAMessageThatSwallowsADeadlock(t *testing.T) {
 		"unguarded": {unguarded(t, dsn, "?interpolateParams=true"), none, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			work, log := uow.New(uow.SQL(c.db), dialect.MySQL), testlog.New()
+			work := uow.New(uow.SQL(c.db), dialect.MySQL)
+			log := testlog.New()
 			var deadlocks atomic.Int32
 			handler := middleware.Shared(work, inboxstore.New(work), middleware.SharedConfig{Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return name }, Logger: log}})(
 				func(msg *message.Message) ([]*message.Message, error) {

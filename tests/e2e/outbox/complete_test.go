@@ -34,7 +34,9 @@ func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
 		db.SetMaxOpenConns(1) // plans and counters belong to a connection
 		db.MustExec(`ALTER TABLE outbox_messages SET (autovacuum_enabled = false)`)
 		work := uow.New(uow.SQLX(db), dialect.Postgres)
-		store, other, n := outboxstore.New(work), outboxstore.New(work), 0
+		store := outboxstore.New(work)
+		other := outboxstore.New(work)
+		n := 0
 		forward := func(store *outboxstore.Store) {
 			for range 10 { // the sixth execution caches a plan
 				n++

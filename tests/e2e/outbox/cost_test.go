@@ -64,7 +64,8 @@ func TestClaimsArePlannedOnce(t *testing.T) {
 // not grow with the number of forwarded messages.
 func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
-	store, n := fixture.NewOutbox(db), fixture.Size(10_000, 300_000)
+	store := fixture.NewOutbox(db)
+	n := fixture.Size(10_000, 300_000)
 	open, err := db.Beginx()
 	require.NoError(t, err)
 	defer func() { _ = open.Rollback() }()

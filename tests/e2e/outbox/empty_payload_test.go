@@ -37,7 +37,8 @@ func TestC2_NilAndEmptyPayloadsStayDistinct(t *testing.T) {
 }
 
 func emptyPayloadsStayDistinct(t *testing.T, work *uow.UnitOfWork) {
-	ctx, store := t.Context(), outboxstore.New(work)
+	ctx := t.Context()
+	store := outboxstore.New(work)
 	// claim checks the payload of the only due row, and makes the row dead.
 	claim := func(want []byte, step string) (seq int64) {
 		rows, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: time.Minute})

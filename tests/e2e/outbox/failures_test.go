@@ -31,7 +31,8 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 	for name, failure := range map[string]error{"typed": outboxstore.Unavailable(errBroker), "unclassified": errBroker} {
 		t.Run(name, func(t *testing.T) {
 			db, _ := fixture.OpenPostgresDSN(t)
-			store, keys := fixture.NewOutbox(db), orderingKeys(fixture.Size(60, 500))
+			store := fixture.NewOutbox(db)
+			keys := orderingKeys(fixture.Size(60, 500))
 			var down atomic.Bool
 			var attempts atomic.Int64
 			broker := &fake.Publisher{Before: func(*message.Message) error {
@@ -41,7 +42,8 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 				}
 				return nil
 			}}
-			log, source := testlog.New(), &counting{Source: store, down: &down}
+			log := testlog.New()
+			source := &counting{Source: store, down: &down}
 			fixture.StartForwarder(t, source, broker, outboxstore.ForwarderConfig{
 				Poll: 50 * time.Millisecond, MaxPause: time.Duration(fixture.Size(200, 30_000)) * time.Millisecond, MaxRejections: 1, Logger: log,
 			})
@@ -61,11 +63,13 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 				require.NoError(t, err)
 			}
 			begun := log.Count("error", "event=outbox_broker_unavailable")
-			before, tries := source.calls.Load(), attempts.Load()
+			before := source.calls.Load()
+			tries := attempts.Load()
 			require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") >= begun+pauses }, time.Duration(fixture.Size(3, 20))*fixture.Timeout, time.Millisecond)
 			// Each probe makes three store calls: a claim that finds rows, an empty claim and a status update. Lease
 			// renewals add one call every 15 s.
-			calls, tried := source.calls.Load()-before, attempts.Load()-tries
+			calls := source.calls.Load() - before
+			tried := attempts.Load() - tries
 			passed := log.Count("error", "event=outbox_broker_unavailable") - begun // can exceed pauses if this goroutine was delayed
 			t.Logf("%d calls of the store and %d publications in %d pauses", calls, tried, passed)
 			require.LessOrEqual(t, calls, int64(6*(passed+2)), "the store is asked over and over")
@@ -142,7 +146,8 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 	for name, failure := range map[string]error{"typed": outboxstore.Rejected(errBroker), "unclassified": errBroker} {
 		t.Run(name, func(t *testing.T) {
 			db, _ := fixture.OpenPostgresDSN(t)
-			store, keys := fixture.NewOutbox(db), orderingKeys(100)
+			store := fixture.NewOutbox(db)
+			keys := orderingKeys(100)
 			poison := []string{keys[7] + "/0", "/poison"}
 			var healed atomic.Bool
 			broker := &fake.Publisher{Before: func(msg *message.Message) error {

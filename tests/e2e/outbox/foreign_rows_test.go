@@ -101,12 +101,14 @@ func insertForeign(t *testing.T, db *sqlx.DB, d dialect.Dialect, id, column, val
 		row["due_at"] = `CAST(unixepoch('subsec') * 1000000 AS INTEGER)`
 	}
 	if column == "never" {
-		column, row["ordering_key"] = "due_at", `'late `+id+`'`
+		column = "due_at"
+		row["ordering_key"] = `'late ` + id + `'`
 	}
 	row[column] = value
 	var names, values string
 	for name, value := range row {
-		names, values = names+", "+name, values+", "+value
+		names = names + ", " + name
+		values = values + ", " + value
 	}
 	_, err := db.Exec(`INSERT INTO outbox_messages (` + names[2:] + `) VALUES (` + values[2:] + `)`)
 	require.NoError(t, err, "%s = %s", column, value)

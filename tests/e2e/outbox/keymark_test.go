@@ -91,7 +91,10 @@ func onKeyedQueues(t *testing.T, names []string, test func(*testing.T, *keyedQue
 				q.filter = storage.OnlyTopics("topic")
 			case "inbox":
 				q.Store = outboxstore.NewQueue(q.UnitOfWork(), outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: "c"})
-				q.table, q.finished, q.column, q.value = "inbox_stored", "processed", ", consumer", ", 'c'"
+				q.table = "inbox_stored"
+				q.finished = "processed"
+				q.column = ", consumer"
+				q.value = ", 'c'"
 			}
 			test(t, q)
 		})
@@ -149,7 +152,8 @@ func (q *keyedQueue) search() []string {
 // await claims until it has n rows.
 func (q *keyedQueue) await(n int) (ids []string) {
 	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
-		if ids = append(ids, q.pass()...); len(ids) >= n {
+		ids = append(ids, q.pass()...)
+		if len(ids) >= n {
 			return ids
 		}
 		require.True(q.t, time.Now().Before(end), "claimed only %v", ids)
@@ -214,7 +218,8 @@ func TestC8_KeylessClaimsSkipKeyedRowsThatASnapshotRetains(t *testing.T) {
 		least := limit
 		for try := 0; try < 20 && least >= limit; try++ { // the mark expires once per second
 			q.insert(q.db, fmt.Sprint("new", try, "-"), "NULL", 1)
-			q.buffers, q.queries = 0, nil
+			q.buffers = 0
+			q.queries = nil
 			require.Len(t, q.await(1), 1)
 			least = min(least, q.buffers)
 		}
@@ -295,7 +300,8 @@ func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 					return q.buffers
 				}
 				// The minimum excludes the buffers of planning, which the server repeats after a cache invalidation.
-				marked, unmarked := math.MaxInt, math.MaxInt
+				marked := math.MaxInt
+				unmarked := math.MaxInt
 				for range 4 {
 					q.WakeUp()
 					unmarked = min(unmarked, cost())

@@ -80,13 +80,15 @@ func (m *model) release(t *rapid.T) {
 	n, err := m.store.Release(context.Background(), releases)
 	requireChanged(t, leases, current, n, err)
 	for _, row := range current {
-		row.state, row.due = outboxstore.Pending, !later
+		row.state = outboxstore.Pending
+		row.due = !later
 	}
 }
 
 func (m *model) reject(t *rapid.T) {
 	leases, current := m.some(t)
-	allowed, hold := rapid.IntRange(1, 4).Draw(t, "allowed"), rapid.IntRange(0, 3).Draw(t, "hold") == 0
+	allowed := rapid.IntRange(1, 4).Draw(t, "allowed")
+	hold := rapid.IntRange(0, 3).Draw(t, "hold") == 0
 	var rejections []outboxstore.Rejection
 	for _, l := range leases {
 		rejections = append(rejections, outboxstore.Rejection{Lease: l, Error: fmt.Sprint("no to ", l.Seq), Allowed: allowed, Hold: hold, Delay: time.Hour})
@@ -100,7 +102,8 @@ func (m *model) reject(t *rapid.T) {
 		case row.rejections >= allowed:
 			row.state = outboxstore.Dead
 		case !hold:
-			row.state, row.due = outboxstore.Pending, false
+			row.state = outboxstore.Pending
+			row.due = false
 		}
 	}
 }
@@ -183,7 +186,10 @@ func (m *model) republish(t *rapid.T) {
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: len(seqs), Changed: len(published)}, changed)
 	for _, row := range published {
-		row.state, row.due, row.attempt, row.rejections = outboxstore.Pending, true, 0, 0
+		row.state = outboxstore.Pending
+		row.due = true
+		row.attempt = 0
+		row.rejections = 0
 	}
 }
 
@@ -196,7 +202,7 @@ func (m *model) find(t *rapid.T) {
 			require.NoError(t, err)
 			require.Equal(t, busy[row.key], found[0].Blocked, row.id)
 		}
-		busy[row.key] = busy[row.key] || row.key != "" && row.unfinished()
+		busy[row.key] = busy[row.key] || (row.key != "" && row.unfinished())
 	}
 }
 
@@ -209,7 +215,11 @@ func (m *model) requeued(t *rapid.T, dead []*modelRow) {
 	require.Len(t, rows, len(dead))
 	for i, row := range dead {
 		require.Equal(t, row.id, rows[i].Envelope.Message.UUID)
-		row.seq, row.state, row.due, row.attempt, row.rejections = rows[i].Seq, outboxstore.Pending, true, 0, 0
+		row.seq = rows[i].Seq
+		row.state = outboxstore.Pending
+		row.due = true
+		row.attempt = 0
+		row.rejections = 0
 	}
 }
 

@@ -120,7 +120,7 @@ func (r *modelRow) unfinished() bool {
 }
 
 func (r *modelRow) free() bool {
-	return r.state == outboxstore.Pending && r.due || r.state == outboxstore.Leased && r.expired
+	return (r.state == outboxstore.Pending && r.due) || (r.state == outboxstore.Leased && r.expired)
 }
 
 func (m *model) sql(t *rapid.T, statement string, args ...any) {
@@ -208,7 +208,8 @@ func (m *model) rollback(t *rapid.T) {
 }
 
 func (m *model) claim(t *rapid.T) {
-	limit, perKey := rapid.IntRange(1, 12).Draw(t, "limit"), rapid.IntRange(1, 5).Draw(t, "per key")
+	limit := rapid.IntRange(1, 12).Draw(t, "limit")
+	perKey := rapid.IntRange(1, 5).Draw(t, "per key")
 	store, whole := m.store, rapid.Bool().Draw(t, "another process")
 	if whole { // a new store has no mark yet, so it considers all rows
 		store = outboxstore.New(m.work)
@@ -222,7 +223,8 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 	require.NoError(t, err)
 
 	// A free row is claimable if it has no key, or if all earlier unfinished rows of its key are free too.
-	may, lanes := map[int64]*modelRow{}, map[string][]int64{}
+	may := map[int64]*modelRow{}
+	lanes := map[string][]int64{}
 	closed := map[string]bool{}
 	for _, row := range m.ordered() {
 		free := row.free() && slices.Contains(filter.topics, row.topic)
@@ -234,7 +236,8 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 		case closed[row.key] || !free || len(lanes[row.key]) == min(perKey, limit):
 			closed[row.key] = true
 		default:
-			may[row.seq], lanes[row.key] = row, append(lanes[row.key], row.seq)
+			may[row.seq] = row
+			lanes[row.key] = append(lanes[row.key], row.seq)
 		}
 	}
 	require.LessOrEqual(t, len(claimed), limit)
@@ -258,7 +261,9 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 		for _, old := range m.leases {
 			require.NotEqual(t, old.Receipt, c.Lease.Receipt, "a receipt is used again")
 		}
-		row.state, row.receipt, row.expired = outboxstore.Leased, c.Lease.Receipt, false
+		row.state = outboxstore.Leased
+		row.receipt = c.Lease.Receipt
+		row.expired = false
 		row.attempt++
 		require.Equal(t, row.attempt, c.Attempt)
 		require.Equal(t, row.rejections, c.Rejections)

@@ -37,7 +37,8 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 		forwarderProcess(t)
 		return
 	}
-	keys, perKey := orderingKeys(fixture.Size(100, 500)), fixture.Size(50, 100)
+	keys := orderingKeys(fixture.Size(100, 500))
+	perKey := fixture.Size(50, 100)
 	db, dsn := fixture.OpenPostgresDSN(t)
 	store := fixture.NewOutbox(db)
 	appendEntries(t, store, keys, perKey)
@@ -55,11 +56,12 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 	all := len(keys) * perKey
 	for n := 0; broker.distinct() < all; n++ {
 		// Kill the process once it has connected, after one second or a fifth of the messages, whichever comes first.
-		second, fifth := time.Now().Add(time.Second), broker.distinct()+all/5
+		second := time.Now().Add(time.Second)
+		fifth := broker.distinct() + all/5
 		victim := processes[n%2]
 		require.Eventually(t, func() bool {
 			seen := broker.distinct()
-			return seen == all || broker.links(victim.owner) > 0 && (seen >= fifth || time.Now().After(second))
+			return seen == all || (broker.links(victim.owner) > 0 && (seen >= fifth || time.Now().After(second)))
 		}, 4*fixture.Timeout, time.Millisecond)
 		victim.kill(t)
 		inFlight[victim.owner] = takeRowsOf(t, db, broker, victim.owner)
@@ -120,7 +122,8 @@ func startProcess(t *testing.T, owner, dsn, broker string) *process {
 	t.Helper()
 	p := &process{owner: owner, cmd: exec.Command(os.Args[0], "-test.run=^TestC7_C5_ForwarderProcessesKilledEverySecond$", "-test.v"), out: &strings.Builder{}}
 	p.cmd.Env = append(os.Environ(), processDSN+"="+dsn, processOwner+"="+owner, processBroker+"="+broker)
-	p.cmd.Stdout, p.cmd.Stderr = p.out, p.out
+	p.cmd.Stdout = p.out
+	p.cmd.Stderr = p.out
 	stdin, err := p.cmd.StdinPipe()
 	require.NoError(t, err)
 	p.stdin = stdin

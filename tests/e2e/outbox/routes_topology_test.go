@@ -19,9 +19,12 @@ import (
 // A cqrs service often sends commands to queues and events to exchanges, which needs two publishers.
 func TestA27_PublisherWithAnotherTopologyFailsStartup(t *testing.T) {
 	t.Parallel()
-	url, name := servicetest.AMQPURL(t), watermill.NewShortUUID()
-	commands, events := name+"_commands", name+"_events"
-	queues, exchanges := wmamqp.NewDurableQueueConfig(url), wmamqp.NewDurablePubSubConfig(url, wmamqp.GenerateQueueNameTopicNameWithSuffix("billing"))
+	url := servicetest.AMQPURL(t)
+	name := watermill.NewShortUUID()
+	commands := name + "_commands"
+	events := name + "_events"
+	queues := wmamqp.NewDurableQueueConfig(url)
+	exchanges := wmamqp.NewDurablePubSubConfig(url, wmamqp.GenerateQueueNameTopicNameWithSuffix("billing"))
 	publisher := func(cfg wmamqp.Config) message.Publisher {
 		cfg.Publish.ConfirmDelivery = true
 		p, err := wmamqp.NewPublisher(cfg, watermill.NopLogger{})
@@ -30,7 +33,8 @@ func TestA27_PublisherWithAnotherTopologyFailsStartup(t *testing.T) {
 		return p
 	}
 	start := func(cfg router.Config) error {
-		cfg.Strict, cfg.Outbox = true, outboxstore.NewMemory(uow.NewMemory())
+		cfg.Strict = true
+		cfg.Outbox = outboxstore.NewMemory(uow.NewMemory())
 		r, err := router.New(cfg, watermill.NopLogger{})
 		require.NoError(t, err)
 		fromQueue, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queues}, nil)

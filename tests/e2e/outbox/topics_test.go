@@ -41,7 +41,8 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 				`{"patterns": [{"name": "topic", "prefix": false, "selects": true}]}`)
 			require.Less(t, plan.Rows, 100.0, "a claim between searches reads the backlog: %v", plan.By)
 
-			store, ctx := fixture.NewOutbox(db), storage.WithOptions(t.Context(), storage.Options{Filter: storage.OnlyTopics("topic")})
+			store := fixture.NewOutbox(db)
+			ctx := storage.WithOptions(t.Context(), storage.Options{Filter: storage.OnlyTopics("topic")})
 			claim := func() (time.Duration, []outboxstore.Claimed) {
 				start := time.Now()
 				claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: 200, Lease: time.Hour})
@@ -71,11 +72,13 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 			}
 
 			// Another process commits more keys than one search returns, and backdated rows.
-			keys, backdated := orderingKeys(1200), make([]outboxstore.Envelope, 500)
+			keys := orderingKeys(1200)
+			backdated := make([]outboxstore.Envelope, 500)
 			for i := range backdated {
 				backdated[i] = outboxstore.Envelope{Topic: "topic", Message: message.NewMessage(fmt.Sprint("old/", i), nil), OccurredAt: time.Now().Add(-2 * time.Hour)}
 			}
-			other, broker := fixture.NewOutbox(db), &fake.Publisher{}
+			other := fixture.NewOutbox(db)
+			broker := &fake.Publisher{}
 			appendEntries(t, other, keys, 2)
 			_, err = other.AppendOwn(context.Background(), backdated...)
 			require.NoError(t, err)

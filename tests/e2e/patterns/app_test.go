@@ -108,7 +108,8 @@ func (a *app) serve(p pattern) {
 			a.killOnce("ack")
 		}
 	}
-	if a.publisher = a.broker; a.Ours {
+	a.publisher = a.broker
+	if a.Ours {
 		a.publisher = a.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -172,8 +172,10 @@ func (a *app) reply(ackErrors bool) {
 		GeneratePublishTopic:   func(requestreply.PubSubBackendPublishParams) (string, error) { return "out", nil },
 		GenerateSubscribeTopic: func(requestreply.PubSubBackendSubscribeParams) (string, error) { return "out", nil },
 		ModifyNotificationMessage: func(msg *message.Message, p requestreply.PubSubBackendOnCommandProcessedParams) error {
-			if msg.Payload = bytes.Trim(msg.Payload, `"`); p.HandleErr != nil {
-				msg.UUID, msg.Payload = "failed", []byte("failed")
+			msg.Payload = bytes.Trim(msg.Payload, `"`)
+			if p.HandleErr != nil {
+				msg.UUID = "failed"
+				msg.Payload = []byte("failed")
 			}
 			return nil
 		},

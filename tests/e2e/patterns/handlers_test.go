@@ -24,7 +24,7 @@ var handlerPatterns = []pattern{
 	{name: "failure on an unordered queue", plain: "a b c", ordered: true, noKills: true, verdict: reported, event: "info:failed_message_overtaken", ours: "b c a", program: func(a *app) {
 		var last atomic.Bool
 		a.AddConsumerHandler("handler", "in", queue{group{a.broker, "handler"}}, func(msg *message.Message) error {
-			if string(msg.Payload) == "a" && (a.first("failure") || a.Ours && !last.Load()) {
+			if string(msg.Payload) == "a" && (a.first("failure") || (a.Ours && !last.Load())) {
 				return errors.New("not yet")
 			}
 			last.Store(string(msg.Payload) == "c")
@@ -164,7 +164,8 @@ var handlerPatterns = []pattern{
 	{
 		name: "second broker with a route", plain: "a b c", noKills: true, guide: "Config.Routes", // the event log does not deduplicate
 		configure: func(a *app, cfg *router.Config) {
-			cfg.Publisher, cfg.Routes = nil, []router.Route{{Topics: []string{"out"}, Publisher: eventLog{a}}}
+			cfg.Publisher = nil
+			cfg.Routes = []router.Route{{Topics: []string{"out"}, Publisher: eventLog{a}}}
 		},
 		program: func(a *app) { a.AddHandler("handler", "in", a.subscriber("handler"), "out", eventLog{a}, echo) },
 	},

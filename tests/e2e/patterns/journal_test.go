@@ -131,7 +131,9 @@ func (queue) InOrder() bool { return false }
 func (queue) InFlight() int { return 1 }
 
 func (g group) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	j, subscription, out := g.journal, g.name+"/"+topic, make(chan *message.Message)
+	j := g.journal
+	subscription := g.name + "/" + topic
+	out := make(chan *message.Message)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.subscriptions[subscription] = topic

@@ -142,7 +142,9 @@ type outcome struct {
 // run starts the program until it ends without being killed. The faults are a duplicate, a kill after
 // the write of "b", and a kill before the ack of "c".
 func (p pattern) run(t *testing.T, database []byte, r run, faults bool) (o outcome) {
-	r.Pattern, r.Dir, r.Kills = p.name, t.TempDir(), faults && !p.noKills
+	r.Pattern = p.name
+	r.Dir = t.TempDir()
+	r.Kills = faults && !p.noKills
 	require.NoError(t, os.WriteFile(filepath.Join(r.Dir, "db"), database, 0o600))
 	broker := openJournal(filepath.Join(r.Dir, "journal"))
 	if p.input == nil {

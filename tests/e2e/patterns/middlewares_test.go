@@ -74,8 +74,11 @@ var middlewarePatterns = []pattern{
 	},
 	{
 		name: "Deduplicator and a stored retry", plain: "b c", verdict: reported, event: "error:message_dead_error_swallowed", ours: "b c dead:a", noKills: true,
-		configure: func(_ *app, cfg *router.Config) { cfg.Retry.Tries, cfg.Retry.Aside = 1, router.On },
-		program:   func(a *app) { a.consume(a.failing(1), new(wm.Deduplicator).Middleware) },
+		configure: func(_ *app, cfg *router.Config) {
+			cfg.Retry.Tries = 1
+			cfg.Retry.Aside = router.On
+		},
+		program: func(a *app) { a.consume(a.failing(1), new(wm.Deduplicator).Middleware) },
 	},
 	{
 		name: "Deduplicator replaced", plain: "a b c", guide: "IdempotencyKey",

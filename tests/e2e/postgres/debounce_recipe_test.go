@@ -95,7 +95,8 @@ func TestDebounceRecipeHandlesTheNewestCommittedChange(t *testing.T) {
 	require.True(t, rows[0].Due.After(earliest))
 	c.deliver(rows[0])
 	require.Empty(t, c.indexed())
-	older, newer := c.send(0, rows[1]), c.send(1, rows[2])
+	older := c.send(0, rows[1])
+	newer := c.send(1, rows[2])
 	awaitValue(t, older)
 	awaitValue(t, newer)
 	require.Equal(t, []string{"aaa"}, c.indexed())
@@ -129,7 +130,8 @@ func TestDebounceRecipeHandlesAChangeDuringARunAfterward(t *testing.T) {
 
 func TestDebounceRecipeCannotUseAnIdempotencyKey(t *testing.T) {
 	t.Parallel()
-	db, broker := fixture.NewPostgres(t), make(fake.Sink, 3)
+	db := fixture.NewPostgres(t)
+	broker := make(fake.Sink, 3)
 	outbox := fixture.NewOutbox(db)
 	change := func(id string) {
 		msg := message.NewMessage(id, []byte(id))

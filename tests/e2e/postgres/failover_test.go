@@ -215,7 +215,8 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 		for _, service := range names {
 			service.lead(t, servers.primary.URL)
 		}
-		began, db := time.Now(), openMortal(t, servers.primary.URL)
+		began := time.Now()
+		db = openMortal(t, servers.primary.URL)
 		for _, way := range ways {
 			fixture.AwaitEffects(t, db, way.Name, 300*(n+1)-100)
 			t.Logf("%s: goes on after %s at most", way.Name, time.Since(began).Round(100*time.Millisecond))

@@ -48,8 +48,10 @@ func libraryRouter(t *testing.T, subscriber message.Subscriber, handle message.N
 
 func TestLibraryRecipeRunsBothRouters(t *testing.T) {
 	t.Parallel()
-	db, broker := fixture.NewPostgres(t), make(fake.Sink, 3)
-	remaining, moved := fake.NewQueue(1, 2), fake.NewQueue(1, 2)
+	db := fixture.NewPostgres(t)
+	broker := make(fake.Sink, 3)
+	remaining := fake.NewQueue(1, 2)
+	moved := fake.NewQueue(1, 2)
 	var remainingRuns, movedRuns atomic.Int32
 	plain := libraryRouter(t, remaining, func(*message.Message) error { remainingRuns.Add(1); return nil })
 	r, _ := strictRouter(t, uow.New(uow.SQL(db.DB), dialect.Postgres), broker, watermill.NopLogger{})
@@ -76,7 +78,8 @@ func TestLibraryRecipeRunsBothRouters(t *testing.T) {
 
 func TestLibraryRecipeStopsWhenEitherRouterFails(t *testing.T) {
 	t.Parallel()
-	db, errLibrary := fixture.NewPostgres(t), errors.New("the library failed")
+	db := fixture.NewPostgres(t)
+	errLibrary := errors.New("the library failed")
 	newRouter := func() *router.Router {
 		r, _ := strictRouter(t, uow.New(uow.SQL(db.DB), dialect.Postgres), fake.Forbidden(t), watermill.NopLogger{})
 		return r
@@ -102,7 +105,8 @@ func TestLibraryRecipeStopsWhenEitherRouterFails(t *testing.T) {
 
 func TestLibraryRecipeCannotAddTheChainAfterInstantAck(t *testing.T) {
 	t.Parallel()
-	db, msg := fixture.NewPostgres(t), fixture.Delivery(t.Context(), 0)
+	db := fixture.NewPostgres(t)
+	msg := fixture.Delivery(t.Context(), 0)
 	chain, err := inboxmiddleware.Chain(inboxmiddleware.ChainConfig{Inbox: inboxstore.New(uow.New(uow.SQL(db.DB), dialect.Postgres))})
 	require.NoError(t, err)
 	canNack := make(chan bool, 100)

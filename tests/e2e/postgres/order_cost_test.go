@@ -15,7 +15,8 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 	t.Parallel()
 	db, _ := fixture.OpenPostgresDSN(t)
 	db.SetMaxOpenConns(1) // prepared statements belong to a connection
-	serial, keyed := "'"+rowformat.RetryQueue("serial")+"'", "'"+rowformat.RetryQueue("keyed")+"'"
+	serial := "'" + rowformat.RetryQueue("serial") + "'"
+	keyed := "'" + rowformat.RetryQueue("keyed") + "'"
 	_, err := db.Exec(`ALTER TABLE inbox_stored SET (autovacuum_enabled = false);
 		ALTER TABLE inbox_failures SET (autovacuum_enabled = false);
 		INSERT INTO inbox_stored (consumer, ordering_key, topic, message_id, payload, metadata, due_at)

@@ -189,7 +189,8 @@ func TestC4_D8_StatementsAreNotMixedUpByAPooler(t *testing.T) {
 			return err
 		}))
 	}
-	first, second := fixture.PQPrepared.Open(t, through, 2).Work, fixture.PQPrepared.Open(t, through, 2).Work
+	first := fixture.PQPrepared.Open(t, through, 2).Work
+	second := fixture.PQPrepared.Open(t, through, 2).Work
 	for range 4 {
 		run(first, "first")
 	}

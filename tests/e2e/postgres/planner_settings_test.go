@@ -25,7 +25,8 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 	_, dsn := fixture.OpenPostgresDSN(t)
 	db := fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "options", "-c jit=on -c max_parallel_workers_per_gather=3 -c plan_cache_mode=force_custom_plan -c enable_bitmapscan=off"))
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	check := func(ctx context.Context, after string) {
 		t.Helper()
 		tx, err := uow.Tx[*sqlx.Tx](ctx)

@@ -84,7 +84,8 @@ func (s *recipeService) send(replica int, row outboxRow) (acked <-chan struct{})
 // deliver sends each message to both replicas together, and waits for their acks.
 func (s *recipeService) deliver(rows ...outboxRow) {
 	for _, row := range rows {
-		first, second := s.send(0, row), s.send(1, row)
+		first := s.send(0, row)
+		second := s.send(1, row)
 		awaitValue(s.t, first)
 		awaitValue(s.t, second)
 	}

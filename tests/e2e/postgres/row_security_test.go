@@ -188,7 +188,9 @@ func TestA14_RowSecurityIsNamedIfAPolicyFails(t *testing.T) {
 // The test is not parallel, because it replaces the default logger.
 func TestEraseWarnsOfRowSecurity(t *testing.T) {
 	var logged bytes.Buffer
-	previous, writer, flags := slog.Default(), log.Writer(), log.Flags()
+	previous := slog.Default()
+	writer := log.Writer()
+	flags := log.Flags()
 	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
 	defer func() {
 		slog.SetDefault(previous)

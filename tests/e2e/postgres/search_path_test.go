@@ -58,7 +58,9 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 			t.Run(way.Name+" "+tenant, func(t *testing.T) {
 				_, dsn := openTenants(t)
 				work := way.Open(t, dsn, 8).Work
-				in, out, broker := inboxstore.New(work), outboxstore.New(work), &fake.Publisher{}
+				in := inboxstore.New(work)
+				out := outboxstore.New(work)
+				broker := &fake.Publisher{}
 				cfg := router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: broker}
 				if tenant != "bolt" { // a wrapper around the outbox must not change the result
 					cfg.Outbox = struct{ router.Outbox }{out}
@@ -124,7 +126,8 @@ func TestA16_SearchPathOfAConnection(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 	work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	for range 2 {
 		for _, tenant := range []string{"public", `"Acme"`} {
 			require.NoError(t, work.Do(context.WithValue(t.Context(), tenantKey{}, tenant), func(ctx context.Context) error {
@@ -170,7 +173,8 @@ func TestC1_OutboxOfATenant(t *testing.T) {
 		t.Run(fmt.Sprint("forwards=", forwards), func(t *testing.T) {
 			admin, _ := openTenants(t)
 			work := uow.New(uow.SQLX(admin), dialect.Postgres)
-			in, out := inboxstore.New(work), outboxstore.New(work)
+			in := inboxstore.New(work)
+			out := outboxstore.New(work)
 			if forwards {
 				_, err := outboxstore.NewForwarder(out, &fake.Publisher{}, outboxstore.ForwarderConfig{})
 				require.NoError(t, err)
@@ -219,7 +223,8 @@ func TestA10_C1_SearchPathInATransportsTransaction(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			admin, dsn := openTenants(t)
 			work, tx, commit := open(t, admin, dsn)
-			in, out := inboxstore.New(work), outboxstore.New(work)
+			in := inboxstore.New(work)
+			out := outboxstore.New(work)
 			work.Forwards()
 			for n := range 3 {
 				handle := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }})(
@@ -244,7 +249,8 @@ func TestA16_ManySearchPaths(t *testing.T) {
 	admin, _ := openTenants(t)
 	admin.SetMaxOpenConns(1)
 	work := uow.New(uow.SQLX(admin), dialect.Postgres)
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	handle := func(id string) error {
 		return work.Do(t.Context(), func(ctx context.Context) error {
 			if _, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id}); err != nil {
@@ -268,7 +274,8 @@ func TestA16_MovedTables(t *testing.T) {
 	admin, dsn := openTenants(t)
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "search_path", "bolt,public"))), dialect.Postgres)
 	work.Forwards()
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	handle := func(id string) error {
 		return work.Do(t.Context(), func(ctx context.Context) error {
 			if _, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id}); err != nil {

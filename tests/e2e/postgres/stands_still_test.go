@@ -30,7 +30,8 @@ import (
 // A6: a statement_timeout that interrupts the wait for a concurrent delivery counts as a lock timeout, not a failure.
 func TestA6_StatementTimeoutBelowTheLockWait(t *testing.T) {
 	_, dsn := fixture.OpenPostgresDSN(t)
-	first, second := fixture.PQPrepared.Open(t, dsn, 1).Work, fixture.PQPrepared.Open(t, fixture.WithParameter(t, dsn, "statement_timeout", "2000"), 1).Work
+	first := fixture.PQPrepared.Open(t, dsn, 1).Work
+	second := fixture.PQPrepared.Open(t, fixture.WithParameter(t, dsn, "statement_timeout", "2000"), 1).Work
 	store := inboxstore.New(second, inboxstore.LockWait(time.Hour))
 	key := inbox.Key{Consumer: "billing", MessageID: "order"}
 	require.NoError(t, first.Do(t.Context(), func(ctx context.Context) error {
@@ -120,7 +121,8 @@ func TestC1_A14_SequenceBehindItsTable(t *testing.T) {
 				INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, due_at) SELECT n, 'moved', 't', n, '', '{}', now() FROM generate_series(1, 100) AS n`)
 			require.NoError(t, err)
 			work := a.Open(t, dsn, 2).Work
-			out, in := outboxstore.New(work), inboxstore.New(work)
+			out := outboxstore.New(work)
+			in := inboxstore.New(work)
 			for _, send := range []func(id string) error{
 				func(id string) error { _, err := out.AppendOwn(t.Context(), fixture.Entry(id, 1)); return err },
 				func(id string) error {
@@ -218,7 +220,8 @@ func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	_, err = db.Exec(`TRUNCATE inbox_stored, inbox_failures, outbox_messages`)
 	require.NoError(t, err)
 	work := fixture.PQPrepared.Open(t, dsn, 2).Work
-	in, out := inboxstore.New(work), outboxstore.New(work)
+	in := inboxstore.New(work)
+	out := outboxstore.New(work)
 	const text = "é Łukasz 😀 …"
 	const kept = `é Łukasz 😀 …`
 	attempts, err := in.Fail(t.Context(), inbox.Failure{Consumer: "c", MessageID: "m", Topic: text, Error: text})

@@ -84,7 +84,8 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 	}
 	handle := func(msg *message.Message) ([]*message.Message, error) { return bill(msg.Context(), msg) }
 
-	broker, logger := &fake.Publisher{}, watermill.NewCaptureLogger()
+	broker := &fake.Publisher{}
+	logger := watermill.NewCaptureLogger()
 	r, start := strictRouter(t, work, broker, logger)
 	r.AddHandler("single", "orders", orders("single"), "billed", nil, handle)
 	r.AddHandler("shared", "orders", router.Configure(orders("shared"), router.SubscriberConfig{Batch: 4}), "billed", nil, handle)

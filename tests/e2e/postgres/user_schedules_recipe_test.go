@@ -48,7 +48,8 @@ func saveSchedule(ctx context.Context, db *sql.DB, events message.Publisher, id,
 
 func addScheduler(r *router.Router, subscriber message.Subscriber, db *sql.DB, events message.Publisher) {
 	r.AddConsumerHandler("scheduler", "schedules_due", subscriber, func(msg *message.Message) error {
-		ctx, id := msg.Context(), string(msg.Payload)
+		ctx := msg.Context()
+		id := string(msg.Payload)
 		var localTime, zone string
 		var after time.Time
 		err := db.QueryRowContext(ctx, `SELECT local_time, zone, greatest(due_at, now()) FROM schedules
@@ -86,7 +87,8 @@ func (s scheduler) newest() outboxRow {
 
 func TestScheduleRecipeFiresOncePerLocalDay(t *testing.T) {
 	t.Parallel()
-	s, reports := newScheduler(t), 0
+	s := newScheduler(t)
+	reports := 0
 	for _, c := range []struct {
 		localTime, zone string
 		want            []string // in UTC, in 2094
@@ -136,7 +138,8 @@ func TestScheduleRecipeFollowsEditsAndDeletions(t *testing.T) {
 func TestScheduleRecipeFiresOnceAfterDowntimeDespiteFailures(t *testing.T) {
 	t.Parallel()
 	const users = 50
-	s, now := newScheduler(t), time.Now()
+	s := newScheduler(t)
+	now := time.Now()
 	localTime := now.UTC().Add(12 * time.Hour).Format("15:04")
 	for i := range users + 1 {
 		require.NoError(t, s.save(fixture.ID(i), localTime, "UTC", now.AddDate(0, 0, -5)))

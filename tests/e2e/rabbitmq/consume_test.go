@@ -33,12 +33,15 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-			channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+			url := servicetest.AMQPURL(t)
+			db := fixture.NewPostgres(t)
+			channel := fixture.AMQPChannel(t, url)
+			queue := fixture.QueueName()
 			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
-			begun, finish := make(chan bool, 100), make(chan bool)
+			begun := make(chan bool, 100)
+			finish := make(chan bool)
 			startRouter(t, db, nil, func(r *router.Router) {
 				r.AddConsumerHandler("billing", queue, router.Parallel(open(t, queueConfigOf(url)), 16), func(msg *message.Message) error {
 					begun <- true
@@ -76,8 +79,10 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 func TestA20_A4_RollingRestart(t *testing.T) {
 	t.Parallel()
 	const messages, restarts = 600, 6
-	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	db := fixture.NewPostgres(t)
+	channel := fixture.AMQPChannel(t, url)
+	queue := fixture.QueueName()
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
@@ -117,8 +122,10 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 // This is the documented setup of a quorum queue with a delivery limit and a dead-letter exchange. A message that
 // always fails reaches the dead-letter queue intact, and the others are handled. The limit counts broker deliveries.
 func TestQuorumQueueWithDeliveryLimit(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	db := fixture.NewPostgres(t)
+	channel := fixture.AMQPChannel(t, url)
+	queue := fixture.QueueName()
 	dead := queue + "_dead"
 	_, err := channel.QueueDeclare(dead, true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
 	require.NoError(t, err)

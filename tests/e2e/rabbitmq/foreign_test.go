@@ -20,8 +20,10 @@ import (
 // A1, D6: two unusual messages are each handled once under their original ID. The first has headers of every AMQP type
 // but no Watermill header. The second has been dead-lettered twice.
 func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	db := fixture.NewPostgres(t)
+	channel := fixture.AMQPChannel(t, url)
+	queue := fixture.QueueName()
 	waiting := queue + "_waiting"
 	// A rejected message stays in the waiting queue until it expires, and then returns.
 	deadLetter := func(to string, ttl any) amqp.Table {
@@ -91,8 +93,10 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 // A11, D6: a failed message from a non-Watermill producer reaches the dead-letter topic despite unusual headers and
 // properties, and does not expire there.
 func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	db := fixture.NewPostgres(t)
+	channel := fixture.AMQPChannel(t, url)
+	queue := fixture.QueueName()
 	dead := queue + "_dead"
 	for _, name := range []string{queue, dead} {
 		_, err := channel.QueueDeclare(name, true, false, false, false, nil)
@@ -102,7 +106,8 @@ func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(url)})
 	var tries atomic.Int64
 	startRouter(t, db, func(c *router.Config) {
-		c.Retry.Tries, c.DeadLetter = 1, router.DeadLetter{Topic: dead, Publisher: publisher}
+		c.Retry.Tries = 1
+		c.DeadLetter = router.DeadLetter{Topic: dead, Publisher: publisher}
 	}, func(r *router.Router) {
 		r.AddConsumerHandler("billing", queue, fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: queueConfigOf(url)}), func(*message.Message) error {
 			tries.Add(1)
@@ -125,8 +130,10 @@ func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 // B6: if Watermill's subscriber is configured to dead-letter, a failed message goes to the dead-letter exchange instead
 // of waiting in the inbox.
 func TestB6_DeadLetterExchangeOfWatermillsSubscriber(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	db := fixture.NewPostgres(t)
+	channel := fixture.AMQPChannel(t, url)
+	queue := fixture.QueueName()
 	dead := queue + "_dead"
 	_, err := channel.QueueDeclare(dead, true, false, false, false, nil)
 	require.NoError(t, err)

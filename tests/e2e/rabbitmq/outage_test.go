@@ -71,12 +71,16 @@ func (c *carrier) ship(ctx context.Context) error {
 func TestB6_OutageOfAServiceThatHandlersCall(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	rate, outage, pauses := 10, 4*time.Second, []time.Duration(nil)
+	rate := 10
+	outage := 4 * time.Second
+	pauses := []time.Duration(nil)
 	for i := range 9 { // few enough that retries without backoff would run out during the outage
 		pauses = append(pauses, 200*time.Millisecond<<i)
 	}
 	if fixture.Full() {
-		rate, outage, pauses = 50, 5*time.Minute, nil
+		rate = 50
+		outage = 5 * time.Minute
+		pauses = nil
 	}
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -102,7 +106,9 @@ func (o *outageOf) run(t *testing.T, rate int, outage time.Duration) {
 	subscriber, send := o.open(t, store)
 	o.carrier.away.Store(true)
 	stop := startRouter(t, o.db, func(c *router.Config) {
-		c.UnitOfWork, c.Inbox, c.Outbox = work, store, outboxstore.New(work)
+		c.Outbox = outboxstore.New(work)
+		c.UnitOfWork = work
+		c.Inbox = store
 		c.Retry = router.Retry{Tries: 1, Pauses: o.pauses, Aside: router.On}
 	}, func(r *router.Router) { o.add(r, subscriber) })
 	defer stop()

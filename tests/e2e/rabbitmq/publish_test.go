@@ -34,8 +34,10 @@ func appendTo(t *testing.T, store *outboxstore.Store, topic, id string, size int
 // C5, C6: a message that the broker always rejects becomes dead after MaxRejections, with the reason recorded. Other
 // messages are unaffected.
 func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
-	url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
-	channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	db := fixture.NewPostgres(t)
+	channel := fixture.AMQPChannel(t, url)
+	queue := fixture.QueueName()
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
@@ -80,11 +82,13 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	out, err := server.Ctl(t.Context(), "eval", "application:set_env(rabbit, max_message_size, 1000), persistent_term:put(max_message_size, 1000).")
 	require.NoError(t, err, out)
 	db := fixture.NewPostgres(t)
-	channel, queue := fixture.AMQPChannel(t, server.URL), fixture.QueueName()
+	channel := fixture.AMQPChannel(t, server.URL)
+	queue := fixture.QueueName()
 	_, err = channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
 	store := fixture.NewOutbox(db)
-	large, small := appendTo(t, store, queue, "large", 1001), appendTo(t, store, queue, "small", 1000)
+	large := appendTo(t, store, queue, "large", 1001)
+	small := appendTo(t, store, queue, "small", 1000)
 	stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(server.URL)}), quick)
 	require.Eventually(t, func() bool { return large().State == "dead" && small().State == "forwarded" }, 4*fixture.Timeout, 10*time.Millisecond)
 	stop()
@@ -99,9 +103,11 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
 	for _, stream := range []string{"upstream", "downstream"} {
 		t.Run(stream, func(t *testing.T) {
-			url, db := servicetest.AMQPURL(t), fixture.NewPostgres(t)
+			url := servicetest.AMQPURL(t)
+			db := fixture.NewPostgres(t)
 			proxy, through := proxytest.NewURL(t, url)
-			channel, queue := fixture.AMQPChannel(t, url), fixture.QueueName()
+			channel := fixture.AMQPChannel(t, url)
+			queue := fixture.QueueName()
 			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })

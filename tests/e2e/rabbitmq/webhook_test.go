@@ -19,7 +19,8 @@ import (
 // A4, B4: a message that arrives by both webhook and RabbitMQ with the same ID is handled once, whichever comes first.
 // The broker's queue ends up empty.
 func TestA4_B4_WebhookAndRabbitMQUnderOneID(t *testing.T) {
-	url, queue := servicetest.AMQPURL(t), fixture.QueueName()
+	url := servicetest.AMQPURL(t)
+	queue := fixture.QueueName()
 	db := fixture.NewPostgres(t)
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres))
 	server := httptest.NewServer(fixture.NewWebhook(t, store))

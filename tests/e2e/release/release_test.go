@@ -117,7 +117,9 @@ func interruptChangesNothing(t *testing.T, c checkout) {
 	require.NoError(t, os.WriteFile(filepath.Join(c.remote, "hooks", "pre-receive"), []byte(hook), 0o700))
 
 	release := exec.Command(".ci/release", "v0.9999.0")
-	release.Dir, release.Env, release.SysProcAttr = c.dir, repository.Environ(), &syscall.SysProcAttr{Setpgid: true}
+	release.Env = repository.Environ()
+	release.Dir = c.dir
+	release.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	require.NoError(t, release.Start())
 	require.Eventually(t, func() bool { _, err := os.Stat(begun); return err == nil }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, syscall.Kill(-release.Process.Pid, syscall.SIGINT))

@@ -75,7 +75,8 @@ func newApp(t *testing.T, s store, poll time.Duration) *app {
 	a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return "", m.Metadata["key"] }
 	a.sub.OrderingKey = func(m *message.Message) string { return m.Metadata["order"] }
 	t.Cleanup(func() {
-		if a.stop(); t.Failed() {
+		a.stop()
+		if t.Failed() {
 			t.Logf("effects: %q\n%s", a.effects.all(), a.log)
 		}
 	})
@@ -83,7 +84,8 @@ func newApp(t *testing.T, s store, poll time.Duration) *app {
 }
 
 func (a *app) disableRetries() {
-	a.cfg.Retry, a.sub.OrderingKey = router.Retry{Tries: 1, MaxAttempts: 1}, nil
+	a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 1}
+	a.sub.OrderingKey = nil
 }
 
 func (a *app) failIfDown(*message.Message) error {
@@ -113,7 +115,8 @@ func (a *app) start(middlewares ...message.HandlerMiddleware) *broker {
 }
 
 func (a *app) startHandler(name, topic string, middlewares ...message.HandlerMiddleware) *broker {
-	r, b := a.newRouter(), newBroker(a.t)
+	r := a.newRouter()
+	b := newBroker(a.t)
 	r.AddMiddleware(middlewares...)
 	r.AddConsumerHandler(name, topic, router.Configure(b, a.sub), a.handler)
 	a.run(r.Run, r.Running())
@@ -130,7 +133,8 @@ func (a *app) chain() []message.HandlerMiddleware {
 
 // startPlain starts a plain Watermill router with a second handler for stored messages.
 func (a *app) startPlain(topic, storedTopic string, middlewares ...message.HandlerMiddleware) *broker {
-	r, b := message.NewDefaultRouter(a.log), newBroker(a.t)
+	r := message.NewDefaultRouter(a.log)
+	b := newBroker(a.t)
 	r.AddMiddleware(middlewares...)
 	r.AddSubscriberDecorators(a.decorators...)
 	r.AddConsumerHandler("billing", topic, b, a.handler)

@@ -44,7 +44,8 @@ func TestB14_AttemptCountsStoredDeliveries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
-				a.cfg.Retry.Tries, a.cfg.Retry.Interval = 2, time.Microsecond
+				a.cfg.Retry.Tries = 2
+				a.cfg.Retry.Interval = time.Microsecond
 				a.cfg.Retry.Pauses = []time.Duration{time.Millisecond}
 				configure(a)
 				seen := a.recordAttempts()
@@ -62,9 +63,11 @@ func TestB14_AttemptCountsStoredDeliveries(t *testing.T) {
 
 func TestB14_AttemptCountsRedeliveriesOnEveryReplica(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		a.cfg.Retry, a.sub.OrderingKey = router.Retry{Tries: 1, MaxAttempts: 3}, nil
+		a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 3}
+		a.sub.OrderingKey = nil
 		seen := a.recordAttempts()
-		first, second := a.start(), a.start()
+		first := a.start()
+		second := a.start()
 		for _, b := range []*broker{first, second, first, second} {
 			b.acked(b.push(msg("a")))
 		}
@@ -91,7 +94,9 @@ func TestB14_AttemptOfEachMessageInOneTransaction(t *testing.T) {
 			n, err := middleware.Attempt(m.Context())
 			return errors.Join(err, uow.AfterCommit(m.Context(), seen.reserve(fmt.Sprint(m.UUID, n))))
 		}
-		r, batched, shared := a.newRouter(), newBroker(t), newBroker(t)
+		r := a.newRouter()
+		batched := newBroker(t)
+		shared := newBroker(t)
 		r.AddBatchHandler("batched", "orders", batched, router.BatchConfig{MaxMessages: 3, Wait: deadline},
 			func(_ context.Context, messages []*message.Message) (_ []*message.Message, err error) {
 				for _, m := range messages {
@@ -120,10 +125,12 @@ func TestB14_AttemptAndHookOfAJoinedHandler(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		tx, err := a.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
 		require.NoError(t, err)
-		a.cfg.Retry, a.sub.OrderingKey = router.Retry{Tries: 1, MaxAttempts: 3}, nil
+		a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 3}
+		a.sub.OrderingKey = nil
 		a.cfg.CloseTimeout = 2 * time.Second // the shutdown waits a quarter of it for the subscriber's commit
 		a.sub.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }
-		seen, hook := a.recordAttempts(), a.addHook()
+		seen := a.recordAttempts()
+		hook := a.addHook()
 		b := a.start()
 		for range 3 {
 			b.acked(b.push(msg("a")))
@@ -136,7 +143,8 @@ func TestB14_AttemptAndHookOfAJoinedHandler(t *testing.T) {
 
 func TestB14_AttemptWithAnEarlierDialect(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
-		earlier, files := dialect.SQLite, fstest.MapFS{}
+		earlier := dialect.SQLite
+		files := fstest.MapFS{}
 		names, err := fs.Glob(earlier.SQL, "*.sql")
 		require.NoError(t, err)
 		for _, name := range names {

@@ -41,7 +41,8 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 			{"end of grace", router.Retry{Pauses: []time.Duration{time.Millisecond}}, 2, true},
 			{"explicit MaxAttempts", router.Retry{MaxAttempts: 2}, 2, true},
 		}
-		r, brokers := a.newRouter(), map[string]*broker{}
+		r := a.newRouter()
+		brokers := map[string]*broker{}
 		for _, c := range cases {
 			brokers[c.name] = newBroker(t)
 			r.AddConsumerHandler(c.name, "orders", router.Configure(brokers[c.name], router.SubscriberConfig{Retry: c.retry}),
@@ -58,7 +59,7 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 				a.await("the retry", func() bool {
 					found, err := a.store.(operator).Find(t.Context(), inbox.Lookup{Consumer: c.name, MessageID: c.name})
 					require.NoError(t, err)
-					return found[0].State == inbox.StateDead || found[0].State == inbox.StateWaiting && time.Until(found[0].At) > time.Minute
+					return found[0].State == inbox.StateDead || (found[0].State == inbox.StateWaiting && time.Until(found[0].At) > time.Minute)
 				})
 			}
 			if c.dead {

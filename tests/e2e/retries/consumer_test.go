@@ -74,7 +74,8 @@ func TestB1_B12_AcceptRecognizesTheFormerName(t *testing.T) {
 		a.start().send(keyed("a"))
 		a.stop()
 		a.tick()
-		a.cfg.Service, a.consumer = "shop", "shop/billing"
+		a.cfg.Service = "shop"
+		a.consumer = "shop/billing"
 		a.start()
 		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(msg("a")))
 		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(keyed("b")))
@@ -105,7 +106,8 @@ func TestA1_LateHandlerIsNamedWhenItStarts(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		unnamed := a.start()
 		a.cfg.Service = "shop"
-		r, named := a.newRouter(), newBroker(t)
+		r := a.newRouter()
+		named := newBroker(t)
 		r.AddConsumerHandler("idle", "idle", newBroker(t), a.handler)
 		a.run(r.Run, r.Running())
 		r.AddConsumerHandler("billing", "orders", named, a.handler)
@@ -119,7 +121,8 @@ func TestA1_LateHandlerIsNamedWhenItStarts(t *testing.T) {
 
 func TestB6_B12_AddNoPublisherHandlerRetriesAndReplays(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		r, b := a.newRouter(), newBroker(t)
+		r := a.newRouter()
+		b := newBroker(t)
 		r.AddNoPublisherHandler("billing", "orders", b, a.handler)
 		a.run(r.Run, r.Running())
 		a.fail(b, msg("retried"))
@@ -136,7 +139,8 @@ func TestB7_PurgeKeepsAKeyOfTheFormerName(t *testing.T) {
 		a.start().send(keyed("a"))
 		a.stop()
 		a.tick()
-		a.cfg.Service, a.consumer = "shop", "shop/billing"
+		a.cfg.Service = "shop"
+		a.consumer = "shop/billing"
 		a.fail(a.start(before(a.failIfDown)), keyed("b"))
 		a.purge()
 		a.replay()
@@ -156,7 +160,8 @@ func TestB7_PurgeKeepsAnIDThatIsStoredUnderTheFormerName(t *testing.T) {
 				a.startHandler(handler, "orders").send(msg("dead"), msg("waiting"), msg("purged"))
 				a.stop()
 				a.purge()
-				a.sub.Consumer, a.consumer = handler, handler
+				a.sub.Consumer = handler
+				a.consumer = handler
 				a.startHandler(handler, "orders").send(msg("purged"))
 				a.replay()
 				a.retry()

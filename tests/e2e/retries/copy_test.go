@@ -50,8 +50,10 @@ func TestB11_RequeuedMessageOutlivesItsRow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
-				topic, queue := &heldTopic{release: make(chan struct{})}, &watchedQueue{store: a.store}
-				a.cfg.Inbox, a.cfg.DeadLetter = queue, router.DeadLetter{Topic: "poison", Publisher: topic}
+				topic := &heldTopic{release: make(chan struct{})}
+				queue := &watchedQueue{store: a.store}
+				a.cfg.Inbox = queue
+				a.cfg.DeadLetter = router.DeadLetter{Topic: "poison", Publisher: topic}
 				b, resume := pausing(a)
 				b.send(ordered("a"))
 				a.down.Store(true)
@@ -86,7 +88,8 @@ func TestB6_FailedCopyCorrectsTheMetadata(t *testing.T) {
 func TestB6_HeldCopyLeavesTheStoredRetryAlone(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("a"), pause)
-		a.cfg.Retry.Aside, a.sub.OrderingKey = router.Off, nil
+		a.cfg.Retry.Aside = router.Off
+		a.sub.OrderingKey = nil
 		a.fail(a.start(), msg("a"), msg("a"))
 		require.Equal(t, 1, a.attempts("a"))
 		a.retry()
@@ -121,9 +124,11 @@ func TestB6_CountBeforeStartLeavesARedeliveryToTheStoredRetry(t *testing.T) {
 func TestB6_CountBeforeStartWithACopyOnAnotherReplica(t *testing.T) {
 	run := func(t *testing.T, a *app) {
 		a.cfg.Retry.CountBeforeStart = true
-		started, proceed := make(chan struct{}, 2), make(chan struct{})
+		started := make(chan struct{}, 2)
+		proceed := make(chan struct{})
 		a.handler = func(*message.Message) error { started <- struct{}{}; <-proceed; return errDown }
-		first, second := a.start(), a.start()
+		first := a.start()
+		second := a.start()
 		original := first.push(msg("a"))
 		<-started
 		duplicate := second.push(msg("a"))
@@ -151,7 +156,9 @@ func TestB6_CountBeforeStartIgnoresTheCopyOfAnUncountedRetry(t *testing.T) {
 
 func TestB6_CountBeforeStartLetsARedeliveryPassAHungHandler(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.cfg.Retry.CountBeforeStart, a.sub.Mode, a.sub.Lease = true, router.Leased, time.Second
+		a.cfg.Retry.CountBeforeStart = true
+		a.sub.Mode = router.Leased
+		a.sub.Lease = time.Second
 		var runs atomic.Int32
 		release := make(chan struct{})
 		defer close(release)
@@ -213,11 +220,13 @@ func TestB11_FailedCopyIsStoredIfItsRowDisappears(t *testing.T) {
 // Both copies fail later than the schedule's first delay, and the second copy stores the message.
 func TestB6_CountBeforeStartWithASlowCopyThatFailsFirst(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.cfg.Retry.CountBeforeStart, a.cfg.Retry.Pauses = true, []time.Duration{time.Second, pause}
+		a.cfg.Retry.CountBeforeStart = true
+		a.cfg.Retry.Pauses = []time.Duration{time.Second, pause}
 		failAfter := func(d time.Duration) message.HandlerMiddleware {
 			return before(func(*message.Message) error { time.Sleep(d); return errDown })
 		}
-		first, second := a.start(failAfter(10*time.Second)), a.start(failAfter(5*time.Second))
+		first := a.start(failAfter(10 * time.Second))
+		second := a.start(failAfter(5 * time.Second))
 		original := first.push(msg("a"))
 		advance(time.Second)
 		second.send(msg("a"))

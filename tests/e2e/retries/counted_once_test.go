@@ -49,7 +49,8 @@ func TestB6_LeasedFailureWaitsForAFullPool(t *testing.T) {
 			time.AfterFunc(20*time.Second, a.fillPool())
 			return middleware.Permanent(errDown)
 		}
-		h, runs := a.addHook(), a.countRuns()
+		h := a.addHook()
+		runs := a.countRuns()
 		a.start().send(msg("a"))
 		require.Equal(t, []string{"a"}, h.commits.all())
 		require.EqualValues(t, 1, runs.Load())
@@ -58,8 +59,10 @@ func TestB6_LeasedFailureWaitsForAFullPool(t *testing.T) {
 
 func TestA15_FailureReleasesItsLeaseOutsideAFullPool(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
-		a.sub.Mode, a.sub.Lease = router.Leased, 2*time.Second
-		filled, other := make(chan func(), 1), databases.Open(t, a.db.Engine, a.db.DSN)
+		a.sub.Mode = router.Leased
+		a.sub.Lease = 2 * time.Second
+		filled := make(chan func(), 1)
+		other := databases.Open(t, a.db.Engine, a.db.DSN)
 		a.handler = func(*message.Message) error { filled <- a.fillPool(); return errDown }
 		b := a.start()
 		m := b.push(msg("a"))
@@ -110,7 +113,8 @@ func TestB14_HookWaitsForItsShareAndKeepsItsTimeout(t *testing.T) {
 	onSQLiteClock(t, func(t *testing.T, a *app) {
 		var b *broker
 		var declines atomic.Int32
-		h, running := &hook{}, make(chan struct{})
+		h := &hook{}
+		running := make(chan struct{})
 		a.cfg.Inbox = slowBurial{a.store, sync.OnceFunc(func() { b.push(msg("slow")); <-running })}
 		a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 			time.Sleep(20 * time.Second)

@@ -35,7 +35,8 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 	for _, inFlight := range []int{1, 16} {
 		t.Run(fmt.Sprint(inFlight), func(t *testing.T) {
 			onEngines(t, func(t *testing.T, a *app) {
-				cfg, queue := wmamqp.NewDurableQueueConfig(servicetest.AMQPURL(t)), "hook_"+watermill.NewULID()
+				cfg := wmamqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
+				queue := "hook_" + watermill.NewULID()
 				subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: inFlight}, a.log)
 				require.NoError(t, err)
 				publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, a.log)
@@ -70,7 +71,8 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 		a := suite.SQL(t, databases.Open(t, "postgres", premigrated.IsolatedPostgresDSN(t)))
 		pool := a.db.DB
 		pool.SetMaxOpenConns(2)
-		schema, topic := wmsql.DefaultPostgreSQLSchema{}, strings.ToLower(watermill.NewULID())
+		schema := wmsql.DefaultPostgreSQLSchema{}
+		topic := strings.ToLower(watermill.NewULID())
 		publisher, err := wmsql.NewPublisher(pool, wmsql.PublisherConfig{SchemaAdapter: schema, AutoInitializeSchema: true}, nil)
 		require.NoError(t, err)
 		require.NoError(t, publisher.Publish(topic, withPayload("a", "1"), withPayload("b", "2"), withPayload("aborts", "3")))
@@ -80,7 +82,8 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 		}, nil)
 		require.NoError(t, err)
 
-		seen, h := a.recordAttempts(), &hook{}
+		seen := a.recordAttempts()
+		h := &hook{}
 		fail := a.handler
 		a.handler = func(m *message.Message) error {
 			if m.UUID != "aborts" {

@@ -26,7 +26,8 @@ func TestB14_HookErrorsAreRetriedWithBackoff(t *testing.T) {
 			inMemory(t, func(t *testing.T, a *app) {
 				h := &hook{}
 				a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error { _ = h.run(ctx, dead); return fail(ctx) }
-				a.cfg.Retry.Pauses, a.cfg.Accepted.Poll = []time.Duration{time.Millisecond}, time.Minute
+				a.cfg.Retry.Pauses = []time.Duration{time.Millisecond}
+				a.cfg.Accepted.Poll = time.Minute
 				b := a.start()
 				a.down.Store(true)
 				b.send(msg("a"))
@@ -84,7 +85,8 @@ func TestB14_FailedHookWithoutARetryQueueHoldsTheMessage(t *testing.T) {
 				a.disableRetries()
 				a.cfg.EnableAccepted = router.Off
 				a.failPermanently()
-				b, began := a.start(), time.Now()
+				b := a.start()
+				began := time.Now()
 				require.False(t, b.acked(b.push(withPayload(id, "a"))), "the broker has the only copy")
 				require.LessOrEqual(t, int(h.calls.Load()), 2*int(time.Since(began).Seconds()))
 				h.down.Store(false)
@@ -108,7 +110,8 @@ func TestB14_FailedHookDoesNotNackToADiscardingBroker(t *testing.T) {
 		h.down.Store(true)
 		a.cfg.Retry = router.Retry{Tries: 1}
 		a.failPermanently()
-		r, b := a.newRouter(), newBroker(t)
+		r := a.newRouter()
+		b := newBroker(t)
 		r.AddConsumerHandler("billing", "orders", discarding{b}, a.handler)
 		a.run(r.Run, r.Running())
 		require.True(t, a.log.Has("error", "OnDead may not run", "the broker dead-letters"))

@@ -74,7 +74,9 @@ func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
 		}
 		var published recorder
 		var calls atomic.Int32
-		a.cfg.Outbox, a.cfg.Publisher, a.sub.Mode = outbox, &published, router.Leased
+		a.cfg.Outbox = outbox
+		a.cfg.Publisher = &published
+		a.sub.Mode = router.Leased
 		a.cfg.Retry.Pauses = []time.Duration{time.Millisecond}
 		a.cfg.OnDead = func(context.Context, inbox.Dead) error { return errors.New("the subscriber's hook replaces this one") }
 		a.sub.OnDead = func(ctx context.Context, dead inbox.Dead) error {
@@ -86,7 +88,8 @@ func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
 			}, dead)
 			assert.Equal(t, dead.Attempts, attempt)
 			assert.Equal(t, "billing", message.HandlerNameFromCtx(ctx))
-			dead.Payload[0], dead.Metadata["key"] = 'x', "changed"
+			dead.Payload[0] = 'x'
+			dead.Metadata["key"] = "changed"
 			err = outbox.Publisher().Publish("refunds", message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte("refund")))
 			if attempt == 1 {
 				return errors.Join(err, errRefund)
@@ -108,7 +111,8 @@ func TestB14_HookCommitsOnce(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.failPermanently()
-		first, second := a.start(), a.start()
+		first := a.start()
+		second := a.start()
 		racing := []*message.Message{first.push(keyed("a")), second.push(keyed("a"))}
 		first.acked(racing[0])
 		second.acked(racing[1])
@@ -214,7 +218,8 @@ func TestB14_HookRunsOnEveryPath(t *testing.T) {
 		"no ID":           func(a *app) { a.down.Store(false); a.start().send(withPayload("", "a")) },
 		"unreadable": func(a *app) {
 			a.down.Store(false)
-			b, m := a.start(), msg("a")
+			b := a.start()
+			m := msg("a")
 			m.SetContext(delivery.WithReceipt(b.ctx, delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("unknown encoding")}}))
 			b.out <- m
 			require.True(a.t, b.acked(m))

@@ -38,7 +38,8 @@ func TestB12_DecoratorsApplyOnce(t *testing.T) {
 func TestB12_DeadLetterTopicGetsTheUndecodedPayload(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		var letters recorder
-		a.decorators, a.cfg.DeadLetter = decoding, router.DeadLetter{Topic: "dead", Publisher: &letters}
+		a.decorators = decoding
+		a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &letters}
 		a.fail(a.start(before(func(m *message.Message) error { decode(m); return nil })), withPayload("a", "##order"))
 		require.Equal(t, []string{"##order"}, letters.all())
 	})

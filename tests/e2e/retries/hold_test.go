@@ -38,14 +38,16 @@ func (b orderedBroker) AckDeadline() time.Duration { return b.deadline }
 // startOrdered starts a replica whose failed messages keep their order without an OrderingKey.
 func (a *app) startOrdered(ackDeadline time.Duration, middlewares ...message.HandlerMiddleware) *broker {
 	if a.cfg.Retry.Aside != router.Off {
-		a.cfg.Retry.Aside, a.sub.OrderingKey = router.Auto, nil
+		a.cfg.Retry.Aside = router.Auto
+		a.sub.OrderingKey = nil
 	}
 	return a.consumeOrdered(ackDeadline, middlewares...)
 }
 
 // consumeOrdered is like startOrdered, but changes no setting.
 func (a *app) consumeOrdered(ackDeadline time.Duration, middlewares ...message.HandlerMiddleware) *broker {
-	r, b := a.newRouter(), newBroker(a.t)
+	r := a.newRouter()
+	b := newBroker(a.t)
 	r.AddMiddleware(middlewares...)
 	closed, cancel := context.WithCancel(context.Background())
 	r.AddConsumerHandler("billing", "orders", router.Configure(orderedBroker{b, ackDeadline, closed, cancel}, a.sub), a.handler)
@@ -77,9 +79,11 @@ func TestB13_FailedMessageBlocksItsTopicOnEveryReplica(t *testing.T) {
 func TestB13_BlockedTopicLeavesItsBacklogInTheBroker(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		const ackDeadline, backlog = 8 * time.Second, 1000
-		b, began := a.startOrdered(ackDeadline), time.Now()
+		b := a.startOrdered(ackDeadline)
+		began := time.Now()
 		a.fail(b, msg("first"))
-		want, mostStored := []string{"first"}, int64(0)
+		want := []string{"first"}
+		mostStored := int64(0)
 		for i := range backlog {
 			sent := time.Now()
 			want = append(want, fmt.Sprint(i))
@@ -96,7 +100,8 @@ func TestB13_BlockedTopicLeavesItsBacklogInTheBroker(t *testing.T) {
 func TestB13_BlockedKeyWaitsWithoutHoldingItsTopic(t *testing.T) {
 	for _, aside := range []router.Switch{router.Auto, router.On} {
 		inMemory(t, func(t *testing.T, a *app) {
-			a.cfg.Retry.Aside, a.sub.OrderingKey = aside, func(*message.Message) string { return "key" }
+			a.cfg.Retry.Aside = aside
+			a.sub.OrderingKey = func(*message.Message) string { return "key" }
 			runs := a.countRuns()
 			b := a.consumeOrdered(8 * time.Second)
 			a.fail(b, msg("a"))
@@ -154,7 +159,8 @@ func TestB13_B12_MiddlewareThatChangesOnlySomeIDs(t *testing.T) {
 
 func TestB13_UnackedMessageWaitsForAStoredOne(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		b, paid := a.startOrdered(time.Millisecond), msg("paid", "transport", "tenant-1")
+		b := a.startOrdered(time.Millisecond)
+		paid := msg("paid", "transport", "tenant-1")
 		a.fail(b, msg("created"))
 		require.False(t, b.acked(b.push(paid)), "it is nacked at the hold limit")
 		require.EqualValues(t, 1, a.stored().Waiting)
@@ -240,14 +246,16 @@ func TestB6_HandlerThatOutlastsTheAckDeadlineFails(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
 				var deadLetters recorder
-				switch a.sub.OrderingKey = nil; name {
+				a.sub.OrderingKey = nil
+				switch name {
 				case "dead":
 					a.disableRetries()
 				case "dead-letter topic":
 					a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &deadLetters}
 				}
 				a.handler = func(m *message.Message) error { <-m.Context().Done(); return m.Context().Err() }
-				runs, b := a.countRuns(), a.start()
+				runs := a.countRuns()
+				b := a.start()
 				m, expire := b.pushUntil(msg("a"))
 				a.await("the handler", func() bool { return runs.Load() == 1 })
 				expire()

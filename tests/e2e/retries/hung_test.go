@@ -42,7 +42,9 @@ func TestB12_RetryEndsAfterAckDeadlineAndHandleTimeout(t *testing.T) {
 		for ackDeadline, limit := range map[time.Duration]string{5 * time.Second: "10s", 40 * time.Second: "40s"} {
 			t.Run(name+"/"+limit, func(t *testing.T) {
 				inMemory(t, func(t *testing.T, a *app) {
-					a.handler, a.sub, a.cfg.Accepted.HandleTimeout = a.hang, sub, 10*time.Second
+					a.handler = a.hang
+					a.sub = sub
+					a.cfg.Accepted.HandleTimeout = 10 * time.Second
 					a.cfg.Retry.Pauses = []time.Duration{pause, pause}
 					a.failWithDeadline(a.start(), msg("a"), ackDeadline)
 					a.stop()
@@ -63,7 +65,8 @@ func TestB12_RetryEndsAfterAckDeadlineAndHandleTimeout(t *testing.T) {
 
 func TestB12_RetryLimitIsStored(t *testing.T) {
 	onSQL(t, func(t *testing.T, a *app) {
-		a.handler, a.cfg.Accepted.HandleTimeout = a.hang, time.Millisecond
+		a.handler = a.hang
+		a.cfg.Accepted.HandleTimeout = time.Millisecond
 		a.failWithDeadline(a.start(), msg("a"), 2*time.Second)
 		a.retry()
 		a.await("the dead message", func() bool { return len(a.dead()) == 1 })
@@ -74,7 +77,9 @@ func TestB12_RetryLimitIsStored(t *testing.T) {
 // Kafka and Redis have an ack deadline, but do not cancel a delivery.
 func TestB12_RetryWithoutLimitIsOnlyLogged(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.handler, a.sub.Mode, a.cfg.Accepted.HandleTimeout = a.slowJob, router.Leased, 10*time.Second
+		a.handler = a.slowJob
+		a.sub.Mode = router.Leased
+		a.cfg.Accepted.HandleTimeout = 10 * time.Second
 		a.sub.Transport.AckDeadline = 5 * time.Second
 		a.fail(a.start(), msg("a"))
 		advance(2 * pause)
@@ -85,7 +90,9 @@ func TestB12_RetryWithoutLimitIsOnlyLogged(t *testing.T) {
 
 func TestE11_WaitingMessageIsNotLoggedAsHung(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.sub.Mode, a.sub.Transport.InFlight, a.cfg.Accepted.HandleTimeout = router.Leased, 1, 10*time.Second
+		a.sub.Mode = router.Leased
+		a.sub.Transport.InFlight = 1
+		a.cfg.Accepted.HandleTimeout = 10 * time.Second
 		a.handler = func(m *message.Message) error {
 			if m.UUID == "slow" {
 				return a.slowJob(m)
@@ -104,7 +111,9 @@ func TestE11_WaitingMessageIsNotLoggedAsHung(t *testing.T) {
 // startLeased starts a leased handler that runs until it is canceled or released, and returns its context.
 func (a *app) startLeased(store func(), release <-chan struct{}) context.Context {
 	var running atomic.Pointer[context.Context]
-	a.sub.Mode, a.sub.Lease, a.cfg.Accepted.Lease = router.Leased, time.Second, time.Second
+	a.sub.Mode = router.Leased
+	a.sub.Lease = time.Second
+	a.cfg.Accepted.Lease = time.Second
 	a.handler = func(m *message.Message) error {
 		ctx := m.Context()
 		if running.CompareAndSwap(nil, &ctx) {
@@ -127,7 +136,8 @@ func TestA15_TakeoverCancelsStoredHandler(t *testing.T) {
 	for _, kind := range []string{"accepted", "retry"} {
 		t.Run(kind, func(t *testing.T) {
 			onSQL(t, func(t *testing.T, a *app) {
-				a.cfg.Accepted.MinRetry, a.cfg.Accepted.MaxRetry = time.Millisecond, 10*time.Millisecond
+				a.cfg.Accepted.MinRetry = time.Millisecond
+				a.cfg.Accepted.MaxRetry = 10 * time.Millisecond
 				ctx := a.startLeased(func() { a.storeAs(kind, msg("a")) }, nil)
 				for _, table := range []string{"inbox_stored", "inbox_messages"} {
 					_, err := a.db.Exec("UPDATE " + table + " SET receipt = 'other' WHERE receipt IS NOT NULL")
@@ -182,7 +192,9 @@ func TestA20_InterruptedMessageGoesBehindOtherKeys(t *testing.T) {
 						a.storeAs(kind, msg(id, "order", strings.Trim(id, "12c")))
 					}
 					var hung atomic.Bool
-					a.sub.Mode, a.cfg.Accepted.Workers, a.cfg.CloseTimeout = mode, 1, 500*time.Millisecond
+					a.sub.Mode = mode
+					a.cfg.Accepted.Workers = 1
+					a.cfg.CloseTimeout = 500 * time.Millisecond
 					a.handler = func(m *message.Message) error {
 						if !hung.Swap(true) {
 							<-m.Context().Done()

@@ -76,10 +76,14 @@ func transition(ctx context.Context, s *inboxstore.Store, name string) (err erro
 
 // The second transition starts before each statement of the first in turn. SQLite is left out, because it has one writer.
 func TestB11_InterleavedTransitionsKeepTheMessage(t *testing.T) {
-	states, firsts, seconds := []string{"blocked"}, []string{"block"}, []string{"give up"}
+	states := []string{"blocked"}
+	firsts := []string{"block"}
+	seconds := []string{"give up"}
 	if os.Getenv("WATERMILL_INBOX_FULL") != "" {
 		all := []string{"block", "postpone", "give up", "replay", "bury", "accept"}
-		states, firsts, seconds = []string{"blocked", "dead"}, all, all
+		states = []string{"blocked", "dead"}
+		firsts = all
+		seconds = all
 	}
 	onEngines(t, func(t *testing.T, a *app) {
 		for _, state := range states {
@@ -119,9 +123,11 @@ func interleave(a *app, state, first, second string, at int) bool {
 		require.NoError(t, transition(ctx, a.sql, "give up"))
 	}
 	var secondErr error
-	statements, done := 0, make(chan struct{})
+	statements := 0
+	done := make(chan struct{})
 	hook := func() {
-		if statements++; statements != at+1 {
+		statements++
+		if statements != at+1 {
 			return
 		}
 		go func() { defer close(done); secondErr = transition(ctx, a.sql, second) }()

@@ -67,7 +67,8 @@ func newLeaseApp(a *app) *leaseApp {
 	d := a.sql.UnitOfWork().Dialect()
 	l := &leaseApp{app: a}
 	l.counter = &renewalCounter{Beginner: uow.SQL(a.db.DB)}
-	a.cfg.Inbox, a.cfg.Accepted.Lease = unchecked{inboxstore.New(uow.New(l.counter, d))}, 4*time.Second
+	a.cfg.Inbox = unchecked{inboxstore.New(uow.New(l.counter, d))}
+	a.cfg.Accepted.Lease = 4 * time.Second
 	released := make(chan struct{})
 	l.release = sync.OnceFunc(func() { close(released) })
 	a.t.Cleanup(l.release)
@@ -100,7 +101,9 @@ func (l *leaseApp) holdAfter(next message.HandlerFunc) message.HandlerFunc {
 
 // startInMode starts a router whose handler records an effect for each message.
 func (l *leaseApp) startInMode(mode string, middlewares ...message.HandlerMiddleware) *broker {
-	r, b, sub := l.newRouter(), newBroker(l.t), l.sub
+	r := l.newRouter()
+	b := newBroker(l.t)
+	sub := l.sub
 	r.AddMiddleware(middlewares...)
 	handle := l.handler
 	switch mode {
@@ -158,7 +161,8 @@ func TestB4_NackOfAProcessedRetryLosesNoLease(t *testing.T) {
 		subscriber := a.subscriber()
 		messages, err := subscriber.Subscribe(t.Context(), "orders")
 		require.NoError(t, err)
-		m, key := <-messages, inbox.Key{Consumer: "billing", MessageID: "m1"}
+		m := <-messages
+		key := inbox.Key{Consumer: "billing", MessageID: "m1"}
 		require.NoError(t, a.sql.UnitOfWork().Do(m.Context(), func(ctx context.Context) error {
 			_, err := a.sql.TryBegin(ctx, key)
 			return err

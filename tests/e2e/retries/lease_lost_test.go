@@ -19,7 +19,8 @@ func (a *app) loseLeases(statement string) *atomic.Int32 {
 	a.down.Store(true)
 	a.sub.Mode = router.Leased
 	a.handler = func(m *message.Message) error {
-		if runs.Add(1); !a.down.Load() {
+		runs.Add(1)
+		if !a.down.Load() {
 			a.effects.add(m.UUID)
 			return nil
 		}
@@ -40,7 +41,8 @@ func TestA15_MessageThatKeepsLosingItsLeaseBacksOff(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onSQL(t, func(t *testing.T, a *app) {
 				a.cfg.Retry.CountBeforeStart = counts
-				h, runs := a.addHook(), a.loseLeases("DELETE FROM inbox_messages")
+				h := a.addHook()
+				runs := a.loseLeases("DELETE FROM inbox_messages")
 				b := a.start()
 				require.False(t, b.acked(b.push(msg("a"))))
 				require.Zero(t, a.attempts("a"))
@@ -69,7 +71,8 @@ func TestA15_LostLeasesAreReportedWithoutTheRetryQueue(t *testing.T) {
 	for _, source := range []string{"broker", "accepted"} {
 		t.Run(source, func(t *testing.T) {
 			onSQL(t, func(t *testing.T, a *app) {
-				a.cfg.Retry, a.sub.OrderingKey = router.Retry{Tries: 1, Pauses: []time.Duration{pause}, Aside: router.Off}, nil
+				a.cfg.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{pause}, Aside: router.Off}
+				a.sub.OrderingKey = nil
 				var runs *atomic.Int32
 				if source == "broker" {
 					runs = a.loseLeases("DELETE FROM inbox_messages")

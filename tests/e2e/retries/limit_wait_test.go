@@ -17,8 +17,10 @@ func (serialBroker) InFlight() int { return 1 }
 func TestB6_WaitingForTheInFlightLimitSpendsNoAttempt(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.disableRetries()
-		a.sub.Mode, a.cfg.Accepted.HandleTimeout = router.Leased, 90*time.Second
-		r, b := a.newRouter(), newBroker(t)
+		a.sub.Mode = router.Leased
+		a.cfg.Accepted.HandleTimeout = 90 * time.Second
+		r := a.newRouter()
+		b := newBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(serialBroker{b}, a.sub), a.slowJob)
 		a.run(r.Run, r.Running())
 		b.push(msg("running"))

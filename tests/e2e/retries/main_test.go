@@ -22,7 +22,8 @@ var suite = harness.Suite[*app]{
 	SQL: func(t *testing.T, db *harness.Database) *app {
 		s := inboxstore.New(uow.New(db.Beginner, db.Dialect))
 		a := newApp(t, s, 200*time.Millisecond)
-		a.db, a.cfg.Inbox = db, unchecked{s}
+		a.db = db
+		a.cfg.Inbox = unchecked{s}
 		return a
 	},
 }

@@ -224,7 +224,9 @@ func TestF1_FailedProbeIsRemembered(t *testing.T) {
 
 func TestF1_RenamedConsumerStoresConcurrentPausedMessages(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
-		a.cfg.Service, a.consumer, a.cfg.CloseTimeout = "shop", "shop/billing", time.Second
+		a.cfg.Service = "shop"
+		a.consumer = "shop/billing"
+		a.cfg.CloseTimeout = time.Second
 		b, release := pausing(a)
 		defer release()
 		const n = 32
@@ -334,8 +336,10 @@ func TestB7_RedeliverySupersedesADeadMessageWithAChangedID(t *testing.T) {
 
 func TestF3_RetryThatWaitsForTheInFlightLimitCanBeCanceled(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		holding, released := make(chan struct{}), make(chan struct{})
-		r, b := a.newRouter(), newBroker(t)
+		holding := make(chan struct{})
+		released := make(chan struct{})
+		r := a.newRouter()
+		b := newBroker(t)
 		r.AddMiddleware(before(func(m *message.Message) error {
 			if m.UUID == "slow" {
 				close(holding)

@@ -40,7 +40,8 @@ func (u *unreachable) TryBegin(ctx context.Context, key inbox.Key) (inbox.Outcom
 func (a *app) beginOutage() (end func()) {
 	u := &unreachable{store: a.store}
 	u.outage.Store(true)
-	a.store, a.cfg.Inbox = u, u
+	a.store = u
+	a.cfg.Inbox = u
 	a.disableRetries()
 	a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 		return uow.AfterCommit(ctx, a.effects.reserve("refund "+dead.MessageID))
@@ -98,7 +99,8 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 		for _, setup := range []string{"dead hook", "dead-letter topic", "counted before the start", "accepted", "chain"} {
 			t.Run(name+"/"+setup, func(t *testing.T) {
 				inMemory(t, func(t *testing.T, a *app) {
-					end, topic := a.beginOutage(), &recorder{}
+					end := a.beginOutage()
+					topic := &recorder{}
 					a.cfg.Retry.CountBeforeStart = setup == "counted before the start"
 					if setup == "dead-letter topic" {
 						a.cfg.DeadLetter = router.DeadLetter{Publisher: topic, Topic: "dead"}
@@ -131,7 +133,9 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 func TestA19_BreakerThatAnotherHandlersOutageHasOpened(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		end := a.beginOutage()
-		r, orders, returns := a.newRouter(), newBroker(t), newBroker(t)
+		r := a.newRouter()
+		orders := newBroker(t)
+		returns := newBroker(t)
 		r.AddMiddleware(eagerBreaker(), wm.Timeout(2*time.Second))
 		r.AddConsumerHandler("billing", "orders", orders, a.handler)
 		r.AddConsumerHandler("stock", "returns", returns, a.handler)
@@ -148,7 +152,8 @@ func TestA19_BreakerThatAnotherHandlersOutageHasOpened(t *testing.T) {
 // After its first successful trial, a half-open breaker still rejects concurrent messages.
 func TestA19_HalfOpenBreakerSpendsNoAttempt(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		end, commit := a.beginOutage(), a.handler
+		end := a.beginOutage()
+		commit := a.handler
 		a.handler = func(m *message.Message) error {
 			time.Sleep(time.Duration(len(m.UUID)) * 100 * time.Millisecond)
 			return commit(m)

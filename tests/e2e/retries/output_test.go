@@ -14,9 +14,11 @@ import (
 // startForwarding starts a handler that returns its own message. All handlers share one outbox.
 func (a *app) startForwarding(name, target string, published *recorder) *broker {
 	if a.cfg.Outbox == nil {
-		a.cfg.Outbox, a.cfg.Publisher = outboxstore.NewMemory(a.store.UnitOfWork()), published
+		a.cfg.Outbox = outboxstore.NewMemory(a.store.UnitOfWork())
+		a.cfg.Publisher = published
 	}
-	r, b := a.newRouter(), newBroker(a.t)
+	r := a.newRouter()
+	b := newBroker(a.t)
 	r.AddHandler(name, name, router.Configure(b, a.sub), target, nil, func(m *message.Message) ([]*message.Message, error) {
 		return []*message.Message{m}, a.failIfDown(m)
 	})

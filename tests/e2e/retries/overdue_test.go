@@ -118,7 +118,8 @@ func TestB6_OldTimeoutsDoNotEvictRecentTimeouts(t *testing.T) {
 		const rounds, messages = 4, 300 // together more than the process remembers
 		a.disableRetries()
 		a.handler = untilCanceled
-		runs, b := a.countRuns(), a.start()
+		runs := a.countRuns()
+		b := a.start()
 		for round := range rounds {
 			for i := range 2 * messages {
 				require.True(t, b.acked(b.pushTimed(t, msg(fmt.Sprint(round, "-", i%messages)), time.Millisecond)))
@@ -238,7 +239,8 @@ func TestB6_OverdueMessageIsStoredUnderItsFinalID(t *testing.T) {
 }
 
 func (a *app) beStrict() {
-	a.cfg.Strict, a.cfg.AcceptWarnings = true, []string{"database_can_lose_messages"}
+	a.cfg.Strict = true
+	a.cfg.AcceptWarnings = []string{"database_can_lose_messages"}
 	a.sub = router.SubscriberConfig{Ordered: router.Off}
 }
 

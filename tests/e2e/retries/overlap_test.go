@@ -26,7 +26,8 @@ func (b *broker) pushTimed(t *testing.T, m *message.Message, timeout time.Durati
 // startStalling starts a replica on which a failed run stalls after its rollback.
 func (a *app) startStalling(stall time.Duration) *broker {
 	a.sub.OrderingKey = nil
-	r, b := a.newRouter(), newBroker(a.t)
+	r := a.newRouter()
+	b := newBroker(a.t)
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(m *message.Message) ([]*message.Message, error) {
 			produced, err := next(m)
@@ -47,7 +48,8 @@ func TestB6_RedeliveryWaitsUntilTheTimeoutIsRecorded(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.handler = untilCanceled
-		runs, b := a.countRuns(), a.startStalling(time.Second)
+		runs := a.countRuns()
+		b := a.startStalling(time.Second)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait)
 		again := b.pushTimed(t, msg("a"), ackWait)
@@ -62,7 +64,8 @@ func TestB6_ExpiredRedeliveryDoesNotReviveADeadMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		a.handler = untilCanceled
-		runs, b := a.countRuns(), a.startStalling(0)
+		runs := a.countRuns()
+		b := a.startStalling(0)
 		for _, timeout := range []time.Duration{ackWait, 0, ackWait} {
 			b.pushTimed(t, msg("a"), timeout)
 			advance(2 * ackWait)
@@ -80,7 +83,8 @@ func TestB6_StuckDeliveryDoesNotBlockItsRedelivery(t *testing.T) {
 			}
 			return untilCanceled(m)
 		}
-		runs, b := a.countRuns(), a.startStalling(time.Hour)
+		runs := a.countRuns()
+		b := a.startStalling(time.Hour)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait)
 		again := b.pushTimed(t, msg("a"), 10*time.Second) // shorter than the hold limit
@@ -95,7 +99,8 @@ func TestB6_WaitingRedeliveryDoesNotRunAfterTheLastAttempt(t *testing.T) {
 		inMemory(t, func(t *testing.T, a *app) {
 			a.disableRetries()
 			a.handler = untilCanceled
-			runs, b := a.countRuns(), a.startStalling(5*time.Second)
+			runs := a.countRuns()
+			b := a.startStalling(5 * time.Second)
 			for _, gap := range []time.Duration{ackWait, time.Second, time.Second} {
 				b.pushTimed(t, msg("a"), ackWait)
 				advance(gap)

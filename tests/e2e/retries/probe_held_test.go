@@ -41,10 +41,12 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoHeldMessage(t *testing.T) {
 				a.sub.ProbeMiddlewares = true
 				var full, seen atomic.Bool
 				store := a.store.(*inboxstore.Memory)
-				a.cfg.Inbox, a.sub.OrderingKey = fullQueue{store, &full}, nil
+				a.cfg.Inbox = fullQueue{store, &full}
+				a.sub.OrderingKey = nil
 				_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 				require.NoError(t, err)
-				r, b := a.newRouter(), newBroker(t)
+				r := a.newRouter()
+				b := newBroker(t)
 				r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(m *message.Message) ([]*message.Message, error) {
 						if seen.Swap(true) {

@@ -90,7 +90,8 @@ func TestB11_CorrectedKeyOfARejectedMessage(t *testing.T) {
 
 func TestB14_InvalidKeyWithAChangedIDHasOneHook(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		h, key := a.addHook(), strings.Repeat("k", 300)
+		h := a.addHook()
+		key := strings.Repeat("k", 300)
 		a.start(idFromHeader).send(charge("x", "1", "event", "a", "key", key), charge("x", "2", "event", "a", "key", key))
 		require.Len(t, h.commits.all(), 1)
 	})
@@ -98,7 +99,8 @@ func TestB14_InvalidKeyWithAChangedIDHasOneHook(t *testing.T) {
 
 func TestB14_LongIDHasOneHook(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		h, id := a.addHook(), strings.Repeat("i", 210)
+		h := a.addHook()
+		id := strings.Repeat("i", 210)
 		a.disableRetries()
 		a.fail(a.start(before(a.failIfDown)), charge(id, "1"), charge(id, "2"))
 		require.Len(t, h.commits.all(), 1)

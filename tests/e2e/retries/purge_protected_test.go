@@ -16,7 +16,8 @@ import (
 // expireSingly makes all inbox rows two hours older, and purges them one at a time.
 func (a *app) expireSingly() {
 	a.t.Helper()
-	work, age := a.sql.UnitOfWork(), "7200000000"
+	work := a.sql.UnitOfWork()
+	age := "7200000000"
 	if work.Dialect().Name == dialect.Postgres.Name {
 		age = "interval '2 hours'"
 	}

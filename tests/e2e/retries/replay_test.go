@@ -54,7 +54,9 @@ func TestB6_B11_ReplayKeepsEveryByte(t *testing.T) {
 		a.disableRetries()
 		a.sub.MessageID = func(m *message.Message) string { return "id-" + m.UUID }
 		a.handler = func(m *message.Message) error { return a.commit(m, describe(m)) }
-		header, tombstone, empty := msg("header", "schema", binary), message.NewMessage("tombstone", nil), withPayload("empty", "")
+		header := msg("header", "schema", binary)
+		tombstone := message.NewMessage("tombstone", nil)
+		empty := withPayload("empty", "")
 		a.fail(a.start(), header, tombstone, empty)
 		require.Equal(t, 3, a.replay())
 		require.ElementsMatch(t, []string{describe(header), describe(tombstone), describe(empty)}, a.finish())
@@ -105,12 +107,14 @@ func TestB7_DocumentedReplayLoopEnds(t *testing.T) {
 		a.disableRetries()
 		a.handler = func(*message.Message) error { time.Sleep(time.Millisecond); return errDown }
 		a.start().send(msg("a"), msg("b"), msg("c"))
-		page, replayed := inboxstore.DeadFilter{Limit: 2}, 0
+		page := inboxstore.DeadFilter{Limit: 2}
+		replayed := 0
 		for began := time.Now(); replayed < 10; a.drain() {
 			page.Age = time.Since(began)
 			changed, err := a.store.ReplayAllDead(t.Context(), page)
 			require.NoError(t, err)
-			if replayed += changed.Changed; changed.Asked < page.Limit {
+			replayed += changed.Changed
+			if changed.Asked < page.Limit {
 				break
 			}
 		}

@@ -40,7 +40,8 @@ func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
 		a.sub.Batch = 10
 		a.handler = func(m *message.Message) error {
 			<-release
-			if runs.add(m.UUID); m.UUID == "poison" {
+			runs.add(m.UUID)
+			if m.UUID == "poison" {
 				return errDown
 			}
 			return a.commit(m, deposit(m))

@@ -43,11 +43,15 @@ func (b limitedBroker) rescue(m *message.Message) {
 // Any handler could crash the process, so none runs before the rescue is done.
 func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		runs, r, limited, other := a.countRuns(), a.newRouter(), newLimitedBroker(t), newBroker(t)
+		runs := a.countRuns()
+		r := a.newRouter()
+		limited := newLimitedBroker(t)
+		other := newBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(limited, a.sub), a.handler)
 		r.AddConsumerHandler("mail", "orders", other, a.handler)
 		a.run(r.Run, r.Running())
-		rescue, mail := <-limited.subscribed, other.push(msg("mail"))
+		rescue := <-limited.subscribed
+		mail := other.push(msg("mail"))
 		require.True(t, rescue.Possible(t.Context()))
 		for _, id := range []string{"a", "b", "a"} {
 			limited.rescue(msg(id))
@@ -65,7 +69,8 @@ func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 
 func TestA23_RescueIsImpossibleWithoutAnInbox(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		r, b := a.newRouter(), newLimitedBroker(t)
+		r := a.newRouter()
+		b := newLimitedBroker(t)
 		r.AddConsumerHandler("billing", "orders", router.Configure(b, router.SubscriberConfig{EnableInbox: router.Off}), a.handler)
 		a.run(r.Run, r.Running())
 		require.False(t, (<-b.subscribed).Possible(t.Context()))
@@ -76,13 +81,16 @@ func TestA23_RescueIsImpossibleWithoutAnInbox(t *testing.T) {
 func TestA23_FailedStartupFinishesTheRescue(t *testing.T) {
 	for rescued := false; !rescued && !t.Failed(); {
 		inMemory(t, func(t *testing.T, a *app) {
-			r, b, done := a.newRouter(), newLimitedBroker(t), make(chan error, 1)
+			r := a.newRouter()
+			b := newLimitedBroker(t)
+			done := make(chan error, 1)
 			r.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler)
 			failing := fake.SubscriberFunc(func(context.Context, string) (<-chan *message.Message, error) { return nil, errDown })
 			r.AddConsumerHandler("mail", "orders", failing, a.handler)
 			go func() { done <- r.Run(t.Context()) }()
 			advance(time.Second)
-			if rescued = len(b.subscribed) > 0; rescued {
+			rescued = len(b.subscribed) > 0
+			if rescued {
 				b.rescue(msg("a"))
 				(<-b.subscribed).Done()
 			}
@@ -97,7 +105,8 @@ var qualifyID = before(func(m *message.Message) error { m.UUID = string(m.Payloa
 
 func TestA23_B12_RescueKeepsMessagesThatShareAnID(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		r, b := a.newRouter(), newLimitedBroker(t)
+		r := a.newRouter()
+		b := newLimitedBroker(t)
 		r.AddMiddleware(qualifyID)
 		r.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler)
 		a.run(r.Run, r.Running())
@@ -130,7 +139,9 @@ func (b lateBroker) Subscribe(ctx context.Context, topic string) (<-chan *messag
 
 func TestA23_OtherBrokersStartWithoutDelay(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		r, first, began := a.newRouter(), make(chan *message.Message, 1), time.Now()
+		r := a.newRouter()
+		first := make(chan *message.Message, 1)
+		began := time.Now()
 		r.AddConsumerHandler("billing", "orders", lateBroker{newBroker(t), first}, a.handler)
 		r.AddConsumerHandler("mail", "orders", lateBroker{newBroker(t), first}, a.handler)
 		a.run(r.Run, r.Running())

@@ -47,15 +47,18 @@ func TestA27_ResendWithAnEqualKeyGetsNoSecondRow(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
 				keys := a.sub
 				a.beStrict()
-				a.sub, a.cfg.Retry.MaxAttempts = keys, 5
-				h, commit := a.addHook(), a.handler
+				a.sub = keys
+				a.cfg.Retry.MaxAttempts = 5
+				h := a.addHook()
+				commit := a.handler
 				a.handler = func(m *message.Message) error {
 					if m.UUID == "m1" && !a.down.Load() {
 						return middleware.Permanent(errDown)
 					}
 					return commit(m)
 				}
-				b, want := a.start(), []string{"m2"}
+				b := a.start()
+				want := []string{"m2"}
 				if first == "blocked" {
 					a.fail(b, ordered("m0"))
 					want = []string{"m0", "m2"}
@@ -75,7 +78,8 @@ func TestB14_ReusedRowNeverRunsTheHook(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.beStrict()
 		a.disableRetries()
-		h, b := a.addHook(), a.start()
+		h := a.addHook()
+		b := a.start()
 		b.send(withPayload("m1", "sent at 1"), withPayload("m1", "sent at 2"))
 		a.down.Store(true)
 		changed, err := a.store.EditDead(t.Context(), a.dead()[0].Seq, inbox.Edit{Payload: []byte("edited"), By: "operator"})
@@ -108,7 +112,8 @@ func TestB14_ProvisionalKeyProtectsAProcessedMessage(t *testing.T) {
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			return message.SubscribeTopicFromCtx(m.Context()), m.Metadata["key"]
 		}
-		h, b := a.addHook(), a.start(before(authenticate))
+		h := a.addHook()
+		b := a.start(before(authenticate))
 		b.send(keyed("m1"), expired("m2"))
 		a.retry()
 		assert.Equal(t, []string{"m1"}, a.finish())
@@ -134,7 +139,8 @@ func TestB14_RejectedMessagesShareAHookOnlyWithinATenant(t *testing.T) {
 					owner, _ := m.Context().Value(ownerKey{}).(string)
 					return owner, m.Metadata["key"]
 				}
-				h, b := a.addHook(), a.start(before(authenticate))
+				h := a.addHook()
+				b := a.start(before(authenticate))
 				b.send(msg("m0", "key", test.first, "owner", test.owners[0]), expired("m1", "owner", test.owners[1]), expired("m2", "owner", test.owners[2]))
 				assert.Equal(t, test.want, h.commits.all())
 				assert.Len(t, a.dead(), 2)
@@ -145,7 +151,8 @@ func TestB14_RejectedMessagesShareAHookOnlyWithinATenant(t *testing.T) {
 
 func TestB14_RejectedDuplicateLeavesTheHookToAnAcceptedMessage(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
-		h, b := a.addHook(), a.start(before(func(m *message.Message) error { return middleware.Permanent(authenticate(m)) }))
+		h := a.addHook()
+		b := a.start(before(func(m *message.Message) error { return middleware.Permanent(authenticate(m)) }))
 		a.failAccepted(keyed("m1"))
 		a.down.Store(true)
 		b.send(expired("m2"))

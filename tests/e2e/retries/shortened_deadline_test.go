@@ -23,7 +23,8 @@ func TestB6_TimeoutOfAResentMessageDoesNotCount(t *testing.T) {
 			}
 			return untilCanceled(m)
 		}
-		runs, b := a.countRuns(), a.startStalling(0)
+		runs := a.countRuns()
+		b := a.startStalling(0)
 		b.pushTimed(t, msg("a", "nack", "yes"), ackWait)
 		advance(ackWait - time.Second)
 		before := runs.Load()
@@ -40,12 +41,15 @@ func TestB6_TimeoutOfAResentMessageDoesNotCount(t *testing.T) {
 
 func TestF1_TimeoutAfterAPauseDoesNotCount(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.handler, a.cfg.EnableAccepted = untilCanceled, router.Off // a paused message stays unacked
+		// a paused message stays unacked
+		a.handler = untilCanceled
+		a.cfg.EnableAccepted = router.Off
 		a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 1}
 		store := a.store.(*inboxstore.Memory)
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 		require.NoError(t, err)
-		runs, b := a.countRuns(), a.startStalling(0)
+		runs := a.countRuns()
+		b := a.startStalling(0)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait / 2)
 		_, err = store.Resume(t.Context(), "billing")

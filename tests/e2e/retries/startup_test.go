@@ -31,7 +31,9 @@ func TestB12_StartupReportsMessagesWithoutAHandler(t *testing.T) {
 			{"other topic", "", "billing", "refunds", router.On, []string{noHandler, "consumer=billing", "topic=orders", "dead=1"}, 1},
 			{"service named", "shop", "billing", "orders", router.On, []string{"WARNING: messages wait", "consumer=shop/billing", "dead=1"}, 1},
 		} {
-			a.log, a.cfg.Service, a.sub = testlog.New(), c.service, router.SubscriberConfig{EnableInbox: c.inbox}
+			a.log = testlog.New()
+			a.cfg.Service = c.service
+			a.sub = router.SubscriberConfig{EnableInbox: c.inbox}
 			a.startHandler(c.handler, c.topic)
 			a.await(c.name, func() bool { return a.log.Has("info", "messages of another service", "warehouse/stock") })
 			a.stop()

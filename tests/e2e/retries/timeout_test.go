@@ -26,7 +26,9 @@ func (a *app) slowJob(m *message.Message) error {
 
 func TestB12_BrokerRetryHasNoHandleTimeout(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		a.handler, a.sub.Mode, a.cfg.Accepted.HandleTimeout = a.slowJob, router.Leased, 10*time.Second
+		a.handler = a.slowJob
+		a.sub.Mode = router.Leased
+		a.cfg.Accepted.HandleTimeout = 10 * time.Second
 		a.fail(a.start(), msg("a"))
 		advance(2 * pause)
 		require.Equal(t, []string{"a"}, a.finish())
@@ -37,7 +39,9 @@ func TestB6_HandleTimeoutIsCounted(t *testing.T) {
 	for _, mode := range []router.Mode{router.Transactional, router.Leased} {
 		t.Run(mode.String(), func(t *testing.T) {
 			inMemory(t, func(t *testing.T, a *app) {
-				a.handler, a.sub.Mode, a.cfg.Accepted.HandleTimeout = a.slowJob, mode, 10*time.Second
+				a.handler = a.slowJob
+				a.sub.Mode = mode
+				a.cfg.Accepted.HandleTimeout = 10 * time.Second
 				a.start()
 				a.accept(msg("a"))
 				advance(2 * pause)

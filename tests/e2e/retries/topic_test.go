@@ -49,7 +49,8 @@ func TestB12_ChainRetriesOnlyItsOwnTopic(t *testing.T) {
 
 func TestB12_HandlerThatChangesTopicLeavesItsRetries(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
-		r, b := a.newRouter(), newBroker(t)
+		r := a.newRouter()
+		b := newBroker(t)
 		r.AddConsumerHandler("idle", "idle", newBroker(t), a.handler)
 		handler := r.AddConsumerHandler("billing", "orders", b, a.handler)
 		a.run(r.Run, r.Running())
@@ -73,7 +74,8 @@ func prefixTopics(s message.Subscriber) (message.Subscriber, error) {
 func TestB12_DecoratorThatRenamesTheTopicKeepsRetries(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.decorators = append(a.decorators, prefixTopics)
-		r, b := a.newRouter(), newBroker(t)
+		r := a.newRouter()
+		b := newBroker(t)
 		r.Router.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler) // as cqrs processors do
 		a.run(r.Run, r.Running())
 		a.fail(b, msg("a"))

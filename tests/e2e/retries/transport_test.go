@@ -101,7 +101,7 @@ func checkKeySource(a *app, source keySource, part, path string) {
 	a.retry()
 	a.drain()
 	// A combined value is unknown unless the broker's delivery has passed the middleware.
-	if !source.combined || path != "blocked" && path != "rejected" {
+	if !source.combined || (path != "blocked" && path != "rejected") {
 		b.send(msg("repeat", "transport", "2"))
 	}
 	require.ElementsMatch(a.t, []string{"a", "b", "c"}, a.finish())

@@ -78,7 +78,8 @@ func TestA28_WaitingMessageIsDroppedAsOnItsFirstDelivery(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withDelays(t, func(t *testing.T, a *app, delay delay) {
 				h := a.addHook()
-				a.sub.IdempotencyKey, a.cfg.Retry.CountBeforeStart = keyWithTenant, true
+				a.sub.IdempotencyKey = keyWithTenant
+				a.cfg.Retry.CountBeforeStart = true
 				a.handler = func(m *message.Message) error {
 					if m.UUID == "a" {
 						return errPaid
@@ -133,7 +134,8 @@ func TestA28_ProcessedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
 				var letters recorder
 				if setup == "Strict" {
-					a.cfg.Strict, a.cfg.AcceptWarnings = true, []string{"database_can_lose_messages"}
+					a.cfg.Strict = true
+					a.cfg.AcceptWarnings = []string{"database_can_lose_messages"}
 					a.sub.Ordered = router.Off
 				} else {
 					a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &letters}

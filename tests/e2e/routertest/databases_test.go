@@ -46,7 +46,8 @@ func TestPostgres(t *testing.T) {
 }
 
 func TestPgxWithSchema(t *testing.T) {
-	dsn, inSchema := servicetest.PostgresDSN(t), names
+	dsn := servicetest.PostgresDSN(t)
+	inSchema := names
 	inSchema.Schema = "shop"
 	db, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
@@ -71,7 +72,8 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 	defer db.Close()
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	work := uow.New(beginner, d)
-	inbox, outbox := inboxstore.New(work), outboxstore.New(work)
+	inbox := inboxstore.New(work)
+	outbox := outboxstore.New(work)
 	msg := func(id string) *message.Message { return message.NewMessage(id, []byte(id)) }
 	start := func(t *testing.T, cfg router.Config) *routertest.Harness {
 		h := routertest.New(t, cfg)

@@ -22,9 +22,11 @@ func cpuSeconds(t *testing.T) float64 {
 // The test logs the CPU time of both kinds of search, and checks only their results. The times are
 // meaningful only in a full run.
 func TestE13_CostOfIgnoringCase(t *testing.T) {
-	count, rounds := 20, 1
+	count := 20
+	rounds := 1
 	if full() {
-		count, rounds = 200_000, 5
+		count = 200_000
+		rounds = 5
 	}
 	for _, engine := range []string{"sqlite", "postgres"} {
 		for _, payload := range []struct{ name, note string }{
@@ -46,7 +48,8 @@ func TestE13_CostOfIgnoringCase(t *testing.T) {
 						require.Equal(t, count, r.searched)
 					}
 				}
-				exact, ignoring := slices.Sorted(slices.Values(seconds[0])), slices.Sorted(slices.Values(seconds[1]))
+				exact := slices.Sorted(slices.Values(seconds[0]))
+				ignoring := slices.Sorted(slices.Values(seconds[1]))
 				t.Logf("CPU seconds: exact %.2f, case-insensitive %.2f, ratio of the medians %.2f", exact, ignoring, ignoring[rounds/2]/exact[rounds/2])
 			})
 		}

@@ -65,7 +65,8 @@ func (b *box) fill(f fill) {
 	columns := "seq, topic, message_id, payload, metadata, state, last_error, due_at, finished_at"
 	values := fmt.Sprintf("%d + i, 'orders', CONCAT('m', i), ?, '{}', 'dead', 'declined', %s, %[2]s", seqBase, at)
 	if b.name == "inbox" {
-		columns, values = columns+", consumer", values+", 'billing'"
+		columns = columns + ", consumer"
+		values = values + ", 'billing'"
 	}
 	// MySQL limits a recursion to 1,000 iterations, so the numbers come from a join.
 	b.exec(fmt.Sprintf(`INSERT INTO %s (%s)

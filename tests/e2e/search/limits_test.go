@@ -37,7 +37,8 @@ func TestE13_OnlyMatchIsFoundAndReplayed(t *testing.T) {
 		for i, number := range []int{1, count} {
 			text := needle + []string{"-oldest", "-newest"}[i]
 			b.setPayload(number, object(t, "order", text))
-			filter, dead := url.Values{"payload": {text}}, count-len(replayed)
+			filter := url.Values{"payload": {text}}
+			dead := count - len(replayed)
 
 			r := o.list("dead", filter)
 			assert.Equal(t, []int{number}, r.found)
@@ -86,7 +87,8 @@ func TestE13_ByteLimitSkipsAndRepeatsNoMessage(t *testing.T) {
 		for _, number := range want {
 			b.setPayload(number, padded(needle, size))
 		}
-		o, filter := newOperator(b), url.Values{"payload": {needle}}
+		o := newOperator(b)
+		filter := url.Values{"payload": {needle}}
 		for _, state := range []string{"dead", "any"} {
 			r := o.list(state, filter)
 			assert.Equal(t, want, r.found, state)

@@ -29,7 +29,8 @@ type meter struct {
 func (m *meter) take() (taken traffic) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	taken, m.traffic = m.traffic, traffic{}
+	taken = m.traffic
+	m.traffic = traffic{}
 	return taken
 }
 

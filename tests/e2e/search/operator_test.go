@@ -105,7 +105,8 @@ func (o *operator) replay(filter url.Values) (r result) {
 func (o *operator) send(request *http.Request, r *result) {
 	t, response, began := o.t, httptest.NewRecorder(), time.Now()
 	o.handler.ServeHTTP(response, request)
-	used, searched := o.meter.take(), 0
+	used := o.meter.take()
+	searched := 0
 	r.body = response.Body.String()
 	require.Equal(t, http.StatusOK, response.Code, r.body)
 	if note := searchedNote.FindStringSubmatch(r.body); note != nil {
@@ -114,7 +115,8 @@ func (o *operator) send(request *http.Request, r *result) {
 	for _, id := range messageID.FindAllStringSubmatch(r.body, -1) {
 		r.found = append(r.found, o.number(id[1]))
 	}
-	r.requests, r.searched = r.requests+1, r.searched+searched
+	r.requests = r.requests + 1
+	r.searched = r.searched + searched
 	t.Logf("%s: %d messages, %d statements, %d rows, %d KiB, %d ms",
 		request.URL.Path, searched, used.statements, used.rows, used.bytes>>10, time.Since(began).Milliseconds())
 

@@ -18,7 +18,8 @@ func TestE2_FilterOfASpaceIsNotIgnored(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, b *box) {
 		b.fill(fill{count: 2})
 		work := uow.New(b.Beginner, b.Dialect)
-		in, out := inboxstore.New(work), outboxstore.New(work)
+		in := inboxstore.New(work)
+		out := outboxstore.New(work)
 		for _, name := range []string{"topic", "error"} {
 			assert.Contains(t, newOperator(b).replay(url.Values{"all": {"1"}, name: {" "}}).body, "no matching messages", name)
 		}

@@ -99,7 +99,8 @@ func checkNewest(t *testing.T, b *box, count int) {
 			var other any
 			require.NoError(t, scan(&seq, &other, &other, &other, &state, &other, &other, &at, new(sql.NullInt64)))
 			require.WithinDuration(t, time.Now().Add(-time.Hour), time.UnixMicro(at), 30*time.Minute)
-			numbers, states = append(numbers, int(seq-seqBase)), append(states, state)
+			numbers = append(numbers, int(seq-seqBase))
+			states = append(states, state)
 			return nil
 		})
 		return numbers, states

@@ -35,13 +35,18 @@ func pairs(table string, queues ...string) (rows []row) {
 			{state: "accepted", at: -2}, {state: "accepted", at: -1, attempt: 1, failures: 1},
 			{state: "accepted", at: 1}, {state: "accepted", at: 1, attempt: 1, failures: 1}, {state: "dead", at: -3},
 		} {
-			if r.table, r.queue, r.topic = table, queue, "x"; (queue != "b" || i < 2) && (queue != retries || !r.finished()) {
+			r.table = table
+			r.queue = queue
+			r.topic = "x"
+			if (queue != "b" || i < 2) && (queue != retries || !r.finished()) {
 				kinds = append(kinds, r)
 			}
 		}
 	}
 	add := func(r row, order, tenant string) {
-		r.id, r.order, r.tenant = fmt.Sprint("m", len(rows)), order, tenant
+		r.id = fmt.Sprint("m", len(rows))
+		r.order = order
+		r.tenant = tenant
 		rows = append(rows, r)
 	}
 	for i, first := range kinds {
@@ -68,7 +73,7 @@ func head(rows []row, queue, order string) (row, bool) {
 // that was scheduled after the retry goes second, and a running retry stays first.
 func yields(rows []row, r row) bool {
 	retryGoesFirst := func(accepted, retry row) bool {
-		return retry.seq < accepted.seq || retry.leased() || accepted.attempt == 0 && accepted.at > retry.at
+		return retry.seq < accepted.seq || retry.leased() || (accepted.attempt == 0 && accepted.at > retry.at)
 	}
 	if r.queue == retries {
 		accepted, found := head(rows, "c", r.order)
@@ -85,15 +90,16 @@ type claim struct {
 
 // leases returns the IDs of the rows that the claim must lease.
 func (c claim) leases(rows []row) (ids []string) {
-	taken, handled := map[string]int{}, map[string]bool{}
+	taken := map[string]int{}
+	handled := map[string]bool{}
 	for _, r := range where(rows, func(r row) bool { return r.table == dedup && r.queue == "c" && !r.leased() }) {
 		handled[r.id] = true
 	}
 	for _, r := range where(rows, func(r row) bool { return r.table != dedup && r.queue == c.queue && !r.finished() }) {
 		redundant := r.queue == retries && handled[r.id] && r.attempt <= r.failures
-		free := r.until < 0 || !r.leased() && (r.at < 0 || redundant)
+		free := r.until < 0 || (!r.leased() && (r.at < 0 || redundant))
 		selected := c.topic == "" || r.topic == c.topic || r.topic == "" || r.metadata == wasAccepted
-		if free && selected && (r.order == "" || taken[r.order] < c.perKey && !yields(rows, r)) {
+		if free && selected && (r.order == "" || (taken[r.order] < c.perKey && !yields(rows, r))) {
 			ids = append(ids, r.id)
 			taken[r.order]++
 		} else {
@@ -105,12 +111,15 @@ func (c claim) leases(rows []row) (ids []string) {
 
 // arguments returns the arguments of a claim statement, and the number of its result columns.
 func (c claim) arguments(d database, table string, limit, keys int) (args []any, columns int) {
-	args, columns = []any{"owner", "new", time.Hour.Microseconds(), limit, c.perKey, "", keys, int64(-1 << 56), true, 1 << 20}, 16
+	args = []any{"owner", "new", time.Hour.Microseconds(), limit, c.perKey, "", keys, int64(-1 << 56), true, 1 << 20}
+	columns = 16
 	if table == stored {
-		args, columns = append(args, c.queue, c.topic), columns+1
+		args = append(args, c.queue, c.topic)
+		columns = columns + 1
 	}
 	if d.Engine == "postgres" {
-		args, columns = append(args, -1), columns+1
+		args = append(args, -1)
+		columns = columns + 1
 	}
 	return args, columns
 }
@@ -119,7 +128,8 @@ func (c claim) arguments(d database, table string, limit, keys int) (args []any,
 func (c claim) check(t *testing.T, d database, rows []row) {
 	table, want := rows[0].table, c.leases(rows)
 	for _, name := range claimVariants {
-		text, keys := d.text(t, fileOf[table]+name), 1000
+		text := d.text(t, fileOf[table]+name)
+		keys := 1000
 		if text == "" {
 			continue
 		} else if c.perKey > 1 && name != "claim_due_keys" {
@@ -134,14 +144,16 @@ func (c claim) check(t *testing.T, d database, rows []row) {
 				for more := true; more; {
 					stop := ""
 					for _, r := range tx.query(text, columns, args...) {
-						if stop = r[0]; r[3] != "" {
+						stop = r[0]
+						if r[3] != "" {
 							returned = append(returned, r[3])
 							expired := slices.ContainsFunc(rows, func(o row) bool { return o.id == r[3] && o.until < 0 })
 							require.True(t, table == outbox || expired == (r[16] == "2"), "lease_expired of %s", r[3])
 						}
 					}
 					require.True(t, stop == "" || stop > args[5].(string), "the scan must advance")
-					args[5], more = stop, stop != "" && keys < 1000
+					args[5] = stop
+					more = stop != "" && keys < 1000
 				}
 				requireSame(t, want, returned)
 				requireSame(t, want, slices.Concat(tx.query("SELECT message_id FROM "+table+" WHERE receipt = 'new'", 1)...))
@@ -188,7 +200,9 @@ func TestB13_C7_LockedRowBlocksItsKey(t *testing.T) {
 	for _, r := range []row{{table: outbox}, {table: stored, queue: "c"}} {
 		var rows []row
 		for _, r.id = range []string{"first", "locked", "last"} {
-			r.state, r.order, r.at = "accepted", "k", -1
+			r.state = "accepted"
+			r.order = "k"
+			r.at = -1
 			rows = append(rows, r)
 		}
 		onEachDatabase(t, rows, func(t *testing.T, d database) {
@@ -207,7 +221,11 @@ func TestB13_C7_LockedRowBlocksItsKey(t *testing.T) {
 func TestB13_ClaimOfEveryPairAcrossQueues(t *testing.T) {
 	rows := pairs(stored, "b", "c", retries)
 	for i, r := range []row{{}, {topic: "y"}, {topic: "y", metadata: wasAccepted}, {topic: "y", metadata: viaBroker}} {
-		r.table, r.queue, r.id, r.state, r.at = stored, retries, fmt.Sprint("topic", i), "accepted", -1
+		r.table = stored
+		r.queue = retries
+		r.id = fmt.Sprint("topic", i)
+		r.state = "accepted"
+		r.at = -1
 		rows = append(rows, r)
 	}
 	// A message in its backoff has a deduplication record, and blocks a due message.
@@ -236,11 +254,12 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 			for i, r := range rows {
 				retry, hasRetry := head(rows, retries, r.order)
 				first, hasAccepted := head(rows, "c", r.order)
-				if !hasAccepted || first.attempt == 0 && first.at > 0 || hasRetry && retry.seq < first.seq {
+				if !hasAccepted || (first.attempt == 0 && first.at > 0) || (hasRetry && retry.seq < first.seq) {
 					first = retry
 				}
 				require.Equal(t, []string{first.id + ":0"}, tx.run("retry.topic_head", 2, retries, r.order, "x", "topic"), r.order)
-				if keys, ids = append(keys, r.order), append(ids, r.id); hasRetry || hasAccepted {
+				keys, ids = append(keys, r.order), append(ids, r.id)
+				if hasRetry || hasAccepted {
 					found, summary = append(found, fmt.Sprint(i+1, ":0")), append(summary, "1:"+r.order)
 				}
 				if r.queue != "b" {

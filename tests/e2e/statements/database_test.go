@@ -88,9 +88,11 @@ func when(condition bool, value any) any {
 }
 
 func (d database) insert(t *testing.T, rows []row) {
-	inserts, mysql := map[string][]string{}, d.Engine == "mariadb"
+	inserts := map[string][]string{}
+	mysql := d.Engine == "mariadb"
 	add := func(table, columns string, values ...any) {
-		into, tuple := table+" ("+columns+")", fmt.Sprintf(strings.Repeat(",'%v'", len(values))[1:], values...)
+		into := table + " (" + columns + ")"
+		tuple := fmt.Sprintf(strings.Repeat(",'%v'", len(values))[1:], values...)
 		inserts[into] = append(inserts[into], "("+strings.ReplaceAll(tuple, "'<nil>'", "NULL")+")")
 	}
 	for _, r := range rows {
@@ -107,12 +109,15 @@ func (d database) insert(t *testing.T, rows []row) {
 			}
 			continue
 		case stored:
-			columns, values = columns+", consumer, state", append(values, r.queue, r.state)
+			columns = columns + ", consumer, state"
+			values = append(values, r.queue, r.state)
 		case outbox:
-			columns, values = columns+", state", append(values, cmp.Or(map[string]string{"accepted": "pending", "processed": "forwarded"}[r.state], r.state))
+			columns = columns + ", state"
+			values = append(values, cmp.Or(map[string]string{"accepted": "pending", "processed": "forwarded"}[r.state], r.state))
 		}
 		if mysql {
-			columns, values = columns+", lane", append(values, when(r.order != "" && !r.finished(), r.order))
+			columns = columns + ", lane"
+			values = append(values, when(r.order != "" && !r.finished(), r.order))
 			r.metadata = strings.ReplaceAll(r.metadata, `\`, `\\`)
 		}
 		add(r.table, columns+", seq, topic, ordering_key, payload, metadata, attempt, rejections, due_at, lease_owner, last_error, finished_at",
@@ -164,7 +169,8 @@ func (tx transaction) query(query string, columns int, args ...any) (result [][]
 	rows, err := conn.Query(tx.ctx, query, args...)
 	require.NoError(tx.t, err)
 	require.NoError(tx.t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
-		dest, texts := make([]any, columns), make([]string, columns)
+		dest := make([]any, columns)
+		texts := make([]string, columns)
 		for i := range dest {
 			dest[i] = new(sql.NullString)
 		}

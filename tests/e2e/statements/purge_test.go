@@ -19,7 +19,8 @@ import (
 func (d database) purge(t *testing.T, limit int) (changes []string) {
 	var before map[string]string
 	d.try(t, func(tx transaction) { before = tx.snapshot() })
-	in, out := inboxstore.New(d.work), outboxstore.New(d.work)
+	in := inboxstore.New(d.work)
+	out := outboxstore.New(d.work)
 	for more := true; more; {
 		n, err := in.Purge(t.Context(), inboxstore.Retention{Processed: 10 * time.Hour, Stored: 20 * time.Hour, Dead: 30 * time.Hour}, limit)
 		require.NoError(t, err)
@@ -43,7 +44,8 @@ func TestA18_C11_PurgeOfEveryStateAndAge(t *testing.T) {
 					r.queue = "c"
 				}
 				retention, expires := map[string]int{"p": 10, "processed": 20, "dead": 30, "failing": 30}[state]
-				if rows = append(rows, r); expires && age > retention {
+				rows = append(rows, r)
+				if expires && age > retention {
 					want = append(want, "-"+r.String())
 				}
 			}
@@ -79,16 +81,22 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 					record := row{table: dedup, queue: consumer, id: id, key: id, state: "p", at: -15}
 					other := row{table: stored, queue: owner, id: "other " + id, key: id, state: state}
 					if state == "retry" {
-						other.queue, other.state = rowformat.RetryQueue(owner), "accepted"
+						other.queue = rowformat.RetryQueue(owner)
+						other.state = "accepted"
 					}
-					unhandled, retained := state == "dead" || state == "retry", false
+					unhandled := state == "dead" || state == "retry"
+					retained := false
 					switch shares {
 					case "id":
-						other.id, other.key, record.key = id, "", ""
+						other.id = id
+						other.key = ""
+						record.key = ""
 						retained = strings.HasSuffix(consumer, "/"+owner) && state != "processed" // under a former name
 						count := row{table: failures, queue: owner, id: id, failures: 1}
-						if rows = append(rows, count); owner == consumer {
-							if related = append(related, "-"+count.String()); unhandled {
+						rows = append(rows, count)
+						if owner == consumer {
+							related = append(related, "-"+count.String())
+							if unhandled {
 								related = append(related, "-"+other.String())
 							}
 						}
@@ -98,7 +106,8 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 					default:
 						rows = append(rows, row{table: dedup, queue: owner, id: other.id, state: "p"})
 					}
-					if rows = append(rows, record, other); !retained {
+					rows = append(rows, record, other)
+					if !retained {
 						records = append(records, "-"+record.String())
 					}
 				}

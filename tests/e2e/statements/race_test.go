@@ -50,9 +50,13 @@ func TestB4_C3_ClaimRechecksRowsUnderTheirLocks(t *testing.T) {
 			d := borrow(t, engine)
 			d.LimitConnections(2)
 			for _, r := range []row{{table: outbox}, {table: outbox, order: "k"}, {table: stored, queue: "c"}, {table: stored, queue: "c", order: "k"}} {
-				r.seq, r.id, r.state, r.at = 2, "m", "accepted", -1
+				r.seq = 2
+				r.id = "m"
+				r.state = "accepted"
+				r.at = -1
 				earlier := r
-				earlier.seq, earlier.id = 1, "earlier"
+				earlier.seq = 1
+				earlier.id = "earlier"
 				args, columns := claim{r.queue, "", 2}.arguments(d, r.table, 10, 10)
 				for _, name := range claimVariants {
 					d.requireRecheck(t, []row{r}, name, columns, args...)
@@ -69,7 +73,8 @@ func TestB4_C3_ClaimRechecksRowsUnderTheirLocks(t *testing.T) {
 // requireRecheck changes rows[0] during a claim, which must lease that row only if it is still free.
 func (d database) requireRecheck(t *testing.T, rows []row, name string, columns int, args ...any) {
 	r := rows[0]
-	text, later := d.text(t, fileOf[r.table]+name), "'"+d.time(1)+"'"
+	text := d.text(t, fileOf[r.table]+name)
+	later := "'" + d.time(1) + "'"
 	if text == "" {
 		return
 	}

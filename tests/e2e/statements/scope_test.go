@@ -33,7 +33,8 @@ func neighbors() (rows []row) {
 		for i, m := range messages {
 			r := row{queue: consumer, id: m.id, tenant: "t", key: m.id, order: m.id, topic: "x", failures: 1 + i%2, at: -1, until: m.until}
 			if consumer == "b" {
-				m.dedup, m.stored = "p", "dead"
+				m.dedup = "p"
+				m.stored = "dead"
 			}
 			if consumer != "c" {
 				r.key = messages[(i+1)%len(messages)].id
@@ -41,7 +42,10 @@ func neighbors() (rows []row) {
 				continue
 			}
 			add := func(table, queue, state string) {
-				if r.table, r.queue, r.state = table, queue, state; state != "" {
+				r.table = table
+				r.queue = queue
+				r.state = state
+				if state != "" {
 					rows = append(rows, r)
 				}
 			}
@@ -108,7 +112,8 @@ func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 				})
 			}
 		}
-		running, payload := seq("c", "running"), []byte("payload")
+		running := seq("c", "running")
+		payload := []byte("payload")
 		check("stored.release stored.reject", 1, "~stored:running", leases("c"))
 		check("stored.renew", 1, "~stored:running", leases("c"), 1)
 		check("expiries.back_off", 0, "~stored:running", leases("c"))
@@ -243,9 +248,11 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 					results, err := store.Accept(tx.ctx, envelope(c.id, c.tenant, c.key),
 						envelope("retry", "u", "twin"), envelope("retrying", "t", "dead"), envelope("revived", "t", ""), envelope("dead", "t", ""))
 					require.NoError(t, err)
-					id, changes := c.id, c.changes+" +stored:"+c.id
+					id := c.id
+					changes := c.changes + " +stored:" + c.id
 					if c.outcome != inbox.Fresh {
-						id, changes = c.original[2:], ""
+						id = c.original[2:]
+						changes = ""
 					}
 					requireSame(t, expand(changes+" +dedup:dead ~stored:dead"), tx.changes(before))
 					for i, id := range []string{id, "retry", "retrying", "revived", "dead"} {

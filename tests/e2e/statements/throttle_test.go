@@ -32,16 +32,18 @@ func (tx transaction) search(statement string, columns int, args ...any) (result
 }
 
 func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
-	rows, now := pairs(stored, "b", "c", retries), micros(0)
+	rows := pairs(stored, "b", "c", retries)
+	now := micros(0)
 	for i, r := range rows { // tenants with a single row, which has no key or is behind a running row
 		if r.order == "" || r.order[:3] == "k04" {
-			r.id, r.tenant = "single "+r.id, fmt.Sprint("u", i)
+			r.id = "single " + r.id
+			r.tenant = fmt.Sprint("u", i)
 			rows = append(rows, r)
 		}
 	}
 	ready := func(r row) bool {
 		first, _ := head(rows, r.queue, r.order)
-		return r.state == "accepted" && r.at < 0 && (r.order == "" || first == r && !yields(rows, r))
+		return r.state == "accepted" && r.at < 0 && (r.order == "" || (first == r && !yields(rows, r)))
 	}
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		require.NoError(t, migrate.Throttle(t.Context(), d.DB, d.Dialect))
@@ -106,7 +108,8 @@ func TestB18_SearchOfEveryPairOfRows(t *testing.T) {
 					var seqs []int
 					var want []string
 					for _, r := range rows[:40] {
-						if seqs = append(seqs, r.seq); r.queue == queue && r.state == state && r.at < 0 && r.until <= 0 {
+						seqs = append(seqs, r.seq)
+						if r.queue == queue && r.state == state && r.at < 0 && r.until <= 0 {
 							want = append(want, r.id)
 						}
 					}

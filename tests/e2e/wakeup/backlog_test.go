@@ -98,7 +98,8 @@ func withBacklogSQL(t *testing.T, d dialect.Dialect, text string) dialect.Dialec
 		require.NoError(t, err)
 		files[name] = &fstest.MapFile{Data: data}
 	}
-	if files["backlog.sql"].Data = []byte(text); text == "" {
+	files["backlog.sql"].Data = []byte(text)
+	if text == "" {
 		delete(files, "backlog.sql")
 	}
 	d.SQL = files
@@ -113,13 +114,15 @@ func postpone(t *testing.T, store *inboxstore.Store, consumer, id, key string, d
 
 // fillBacklog gives a consumer n times the messages of backlogOf(1). The oldest has been due for n hours.
 func fillBacklog(t *testing.T, work *uow.UnitOfWork, consumer string, n int) {
-	ctx, store := t.Context(), inboxstore.New(work)
+	ctx := t.Context()
+	store := inboxstore.New(work)
 	queue := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: consumer})
 	accept := func(due time.Duration) {
 		for range n {
 			for _, key := range []string{"", watermill.NewUUID()} {
 				e := envelope(watermill.NewUUID(), key)
-				if e.DueAt = time.Now().Add(due); key == "" && due < 0 {
+				e.DueAt = time.Now().Add(due)
+				if key == "" && due < 0 {
 					e.DueAt = time.Now().Add(-time.Minute)
 				}
 				_, err := store.AcceptOwn(ctx, inboxstore.Envelope{Consumer: consumer, Envelope: e})
@@ -212,7 +215,8 @@ func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
 func TestC14_AcceptedMessageUnblocksARetryWithoutCountingTheQueue(t *testing.T) {
 	onEachSchema(t, func(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		c := &counter{Beginner: uow.SQL(db)}
-		store, other := inboxstore.New(uow.New(c, d)), inboxstore.New(uow.New(&counter{Beginner: uow.SQL(db)}, d))
+		store := inboxstore.New(uow.New(c, d))
+		other := inboxstore.New(uow.New(&counter{Beginner: uow.SQL(db)}, d))
 		postpone(t, other, "billing", "waiting", "other key", time.Hour)
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: never})
 		require.NoError(t, err)

@@ -173,7 +173,8 @@ func (s *service) awaitEvent(event string) (fields watermill.LogFields) {
 	s.t.Helper()
 	require.Eventually(s.t, func() bool {
 		for _, line := range s.log.Captured()[watermill.InfoLogLevel] {
-			if fields = line.Fields; fields["event"] == event {
+			fields = line.Fields
+			if fields["event"] == event {
 				return true
 			}
 		}

@@ -51,7 +51,8 @@ func TestC14_CommitsWakeOtherProcessesAcrossAReconnect(t *testing.T) {
 
 func TestC14_OperatorsAndOtherProgramsWakeTheService(t *testing.T) {
 	t.Parallel()
-	dsn, ctx := servicetest.PostgresDSN(t), t.Context()
+	dsn := servicetest.PostgresDSN(t)
+	ctx := t.Context()
 	db := migrated(t, dsn)
 	s := startService(t, uow.New(drivers["pq"](t, dsn), dialect.Postgres), never)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
@@ -111,7 +112,8 @@ type tenantKey struct{}
 // A pool's hooks may require a context value, for example to select a tenant.
 func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 	t.Parallel()
-	dsn, tenants := servicetest.PostgresDSN(t), make(chan any, 100)
+	dsn := servicetest.PostgresDSN(t)
+	tenants := make(chan any, 100)
 	migrated(t, dsn)
 	cfg, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
@@ -144,7 +146,8 @@ func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 // The repeated notifications can all precede a slow commit, so the test tries until one follows it.
 func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 	t.Parallel()
-	dsn, ctx := servicetest.PostgresDSN(t), t.Context()
+	dsn := servicetest.PostgresDSN(t)
+	ctx := t.Context()
 	db := migrated(t, dsn)
 	s := startService(t, uow.New(drivers["pgx"](t, dsn), dialect.Postgres), never)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
@@ -188,7 +191,8 @@ func (notifyTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndD
 
 func TestC14_NotificationFollowsOnlyACommit(t *testing.T) {
 	t.Parallel()
-	dsn, sent := servicetest.PostgresDSN(t), make(chan byte, 10)
+	dsn := servicetest.PostgresDSN(t)
+	sent := make(chan byte, 10)
 	migrated(t, dsn)
 	cfg, err := pgx.ParseConfig(dsn)
 	require.NoError(t, err)
@@ -238,7 +242,8 @@ func TestC14_PoolerIsNotListenedOnWithoutTheSetting(t *testing.T) {
 func TestC14_BorrowedPgxPoolIsNotStarved(t *testing.T) {
 	t.Parallel()
 	dsn := servicetest.PostgresDSN(t)
-	db, pool := migrated(t, dsn), openPgx(t, dsn)
+	db := migrated(t, dsn)
+	pool := openPgx(t, dsn)
 	work := uow.New(uow.SQL(single(t, stdlib.OpenDBFromPool(pool))), dialect.Postgres)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
 

@@ -50,7 +50,8 @@ func (c counting) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, erro
 // idleRouter starts a router whose handlers are named "0", "1" and so on. It returns the IDs of the
 // handled messages, and the router's count of transactions.
 func idleRouter(t *testing.T, db *sql.DB, handlers int) (handled chan string, begun *atomic.Int64) {
-	handled, begun = make(chan string, handlers), new(atomic.Int64)
+	handled = make(chan string, handlers)
+	begun = new(atomic.Int64)
 	work := uow.New(counting{uow.SQL(db), begun}, dialect.SQLite)
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), EnableInbox: router.On, EnableOutbox: router.Off}, nil)
@@ -117,7 +118,8 @@ func (c stallingConn) Query(ctx context.Context, query string, args ...any) (uow
 
 func TestC14_StalledPollBlocksNeitherDeliveryNorClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db, end := openSQLite(t), make(chan struct{})
+		db := openSQLite(t)
+		end := make(chan struct{})
 		db.SetMaxOpenConns(2)
 		defer close(end)
 		store := inboxstore.New(uow.New(stalling{uow.SQL(db), end}, dialect.SQLite))
@@ -197,11 +199,14 @@ func TestC14_PollReturnsEveryQueueWithAClaimableRow(t *testing.T) {
 }
 
 func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
-	ctx, work := t.Context(), uow.New(uow.SQL(db), d)
+	ctx := t.Context()
+	work := uow.New(uow.SQL(db), d)
 	queues := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql"})
-	names, want := []string{"empty"}, []string{}
+	names := []string{"empty"}
+	want := []string{}
 	add := func(name string, due bool, lease time.Duration, envelopes ...outboxstore.Envelope) {
-		if names = append(names, name); due {
+		names = append(names, name)
+		if due {
 			want = append(want, name)
 		}
 		queue := queues.Scope(name)

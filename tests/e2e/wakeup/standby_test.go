@@ -49,7 +49,8 @@ func TestC14_FewReplicasClaimAfterANotification(t *testing.T) {
 		}
 	}
 	exchange("warm-up ", 10)
-	before, start := begun.Load(), time.Now()
+	before := begun.Load()
+	start := time.Now()
 	exchange("counted ", messages)
 	// Each message needs a start and a completion. A replica on standby claims once per second at most.
 	limit := messages*(2+replicas/2) + replicas*int64(time.Since(start)/time.Second)

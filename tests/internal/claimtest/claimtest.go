@@ -55,7 +55,8 @@ func expect(ctx context.Context, t *testing.T, q Queue, limit int, want ...strin
 	var ids []string
 	var leases []outboxstore.Lease
 	for _, c := range claimed {
-		ids, leases = append(ids, c.Envelope.Message.UUID), append(leases, c.Lease)
+		ids = append(ids, c.Envelope.Message.UUID)
+		leases = append(leases, c.Lease)
 	}
 	require.Equal(t, want, ids)
 	return leases

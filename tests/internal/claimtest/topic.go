@@ -15,7 +15,8 @@ import (
 // Topic tests the topic filter on an empty inbox queue.
 func Topic(t *testing.T, q Queue) {
 	all := t.Context()
-	a, b := storage.WithOptions(all, storage.Options{Topic: "a"}), storage.WithOptions(all, storage.Options{Topic: "b"})
+	a := storage.WithOptions(all, storage.Options{Topic: "a"})
+	b := storage.WithOptions(all, storage.Options{Topic: "b"})
 
 	// Rows of another topic count against neither limit, and their own claim still finds them.
 	add(t, q, row{id: "b", topic: "b", payload: 5000, age: time.Hour}, row{id: "upper", topic: "A"}, row{id: "a", topic: "a"})

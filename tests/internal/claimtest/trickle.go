@@ -46,7 +46,8 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 		lease     outboxstore.Lease // zero unless the row is leased
 	}
 	var rows []*modelRow
-	random, keys := rand.New(rand.NewPCG(1, 2)), []string{""}
+	random := rand.New(rand.NewPCG(1, 2))
+	keys := []string{""}
 	for step := range 300 {
 		if step == 100 { // the first key changes the claim statement
 			keys = []string{"", "a", "b", "c", "d"}
@@ -54,7 +55,8 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 		for n := range []int{0, 1, 1, 1, 2}[random.IntN(5)] {
 			r := &modelRow{id: fmt.Sprint(step, "-", n), key: keys[random.IntN(len(keys))]}
 			e := outboxstore.Envelope{Topic: "topic", OrderingKey: r.key, Message: message.NewMessage(r.id, nil)}
-			if r.scheduled = (r.key == "" || r.key == "a" && step > 200) && random.IntN(8) == 0; r.scheduled {
+			r.scheduled = (r.key == "" || (r.key == "a" && step > 200)) && random.IntN(8) == 0
+			if r.scheduled {
 				e.DueAt = time.Now().Add(time.Hour)
 			}
 			_, err := q.AppendOwn(t.Context(), e)
@@ -62,7 +64,8 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 			rows = append(rows, r)
 		}
 
-		free, blocked := map[string]*modelRow{}, map[string]bool{}
+		free := map[string]*modelRow{}
+		blocked := map[string]bool{}
 		for _, r := range rows {
 			if r.scheduled || r.lease.Seq != 0 {
 				blocked[r.key] = r.key != ""

@@ -60,7 +60,8 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 // until their first event, so that the other commands do not compile the same dependencies again.
 func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
 	events, out := io.Pipe()
-	commands, run := p.commands(flags, paths), (*exec.Cmd).Run
+	commands := p.commands(flags, paths)
+	run := (*exec.Cmd).Run
 	if p.meter != nil {
 		run = p.meter.run
 	}
@@ -75,7 +76,8 @@ func (p packages) goTest(flags, paths []string, read func(events io.Reader) erro
 				}
 				compiling.Add(1)
 				compiled := sync.OnceFunc(compiling.Done)
-				cmd.Stdout, cmd.Stderr = &lines{out: out, onWrite: compiled}, os.Stderr
+				cmd.Stdout = &lines{out: out, onWrite: compiled}
+				cmd.Stderr = os.Stderr
 				tests.Go(func() error {
 					defer compiled()
 					return run(cmd)

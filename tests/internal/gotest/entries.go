@@ -99,7 +99,9 @@ var notLibrary = regexp.MustCompile(`^(router/rabbitmq|tests/(docs|internal|serv
 
 // resolve returns the entry with all of its directories, and the packages with the entry's build settings.
 func (e entry) resolve(p packages) (entry, packages) {
-	e.dirs, p.builds, p.toolchain = slices.Clone(e.dirs), maps.Clone(p.builds), e.toolchain
+	e.dirs = slices.Clone(e.dirs)
+	p.builds = maps.Clone(p.builds)
+	p.toolchain = e.toolchain
 	for _, importPath := range p.paths {
 		if dir := strings.TrimPrefix(importPath, library+"/"); e.library && p.modules[dir] == "." && !notLibrary.MatchString(dir) {
 			e.dirs = append(e.dirs, dir)
@@ -127,7 +129,10 @@ func mysqlSuites(version string) entry {
 }
 
 func kafkaEntry(version, suffix string, e entry) entry {
-	e.name, e.servers, e.tagged, e.overlap = "kafka-"+version+suffix, []release{kafka(version), postgres("18")}, true, true
+	e.name = "kafka-" + version + suffix
+	e.servers = []release{kafka(version), postgres("18")}
+	e.tagged = true
+	e.overlap = true
 	return e
 }
 

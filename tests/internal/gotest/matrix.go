@@ -54,11 +54,13 @@ func runEntries(ctx context.Context, out io.Writer, selected []entry, run func(c
 			continue
 		}
 		_, _ = fmt.Fprintf(out, "\n=== %s\n", e.name)
-		began, result := time.Now(), "ok"
+		began := time.Now()
+		result := "ok"
 		versions, err := run(ctx, e)
 		if err != nil {
 			_, _ = fmt.Fprintf(out, "%s: %v\n", e.name, err)
-			result, failed = "FAIL", append(failed, e.name)
+			result = "FAIL"
+			failed = append(failed, e.name)
 		}
 		if len(versions) == 0 {
 			versions = []string{"-"}

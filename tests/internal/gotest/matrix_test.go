@@ -155,7 +155,8 @@ func TestReportedVersionMustMatchTheRelease(t *testing.T) {
 
 func TestMicromambaIsNeededOnlyForMissingServers(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	c, selected := cache(t.TempDir()), []entry{postgresSuites("12")}
+	c := cache(t.TempDir())
+	selected := []entry{postgresSuites("12")}
 	require.NoError(t, os.Mkdir(c.prefix(postgres("12")), 0o755)) // an interrupted installation
 	assert.ErrorContains(t, c.checkInstaller(selected), "micromamba is not on PATH, and it is needed to install PostgreSQL 12")
 

@@ -84,7 +84,8 @@ func (p plan) list(root string) (packages, error) {
 		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace, cached: cacheable(dir, modules[dir], files)}
 		b.concurrent = p.concurrency(noRace)
 		if p.tests[dir] != nil {
-			b.run, b.cached = matchAny(p.tests), false
+			b.run = matchAny(p.tests)
+			b.cached = false
 		}
 		found.builds[importPath] = b
 	}

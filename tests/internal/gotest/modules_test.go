@@ -34,7 +34,8 @@ func TestNoModuleIsForgotten(t *testing.T) {
 		return err
 	}))
 	list := exec.Command("go", "list", "-m")
-	list.Dir, list.Env = root, append(os.Environ(), "GOWORK=")
+	list.Env = append(os.Environ(), "GOWORK=")
+	list.Dir = root
 	out, err := list.Output()
 	require.NoError(t, err)
 	assert.Greater(t, len(modules), 1)
@@ -79,7 +80,8 @@ func TestPlansListExistingPackages(t *testing.T) {
 func TestFirstTierSkipsExactlyTheListedTests(t *testing.T) {
 	found, err := core.list("../../..")
 	require.NoError(t, err)
-	pattern, skipped := regexp.MustCompile(matchAny(extendedTests)), map[string][]string{}
+	pattern := regexp.MustCompile(matchAny(extendedTests))
+	skipped := map[string][]string{}
 	for _, file := range found.files {
 		for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
 			if core.includes(file.dir) && pattern.Match(match[1]) {

@@ -136,7 +136,7 @@ func matchAny(lists ...map[string][]string) string {
 // Tests that read files outside the module must be listed in repositoryTests, because Go's cache does not track those files.
 func selfContained(dir string) bool {
 	// The Kafka tests run a broker in the test process, unless the variable names a cluster.
-	return dir == "tests/e2e/patterns" || dir == "tests/e2e/kafka" && os.Getenv(services.KafkaVariable) == ""
+	return dir == "tests/e2e/patterns" || (dir == "tests/e2e/kafka" && os.Getenv(services.KafkaVariable) == "")
 }
 
 // slowFirst lists the packages that start first, so that no core is idle at the end.

@@ -15,7 +15,8 @@ const sampleInterval = 200 * time.Millisecond
 // watchTests samples the test binaries of a go command until stop is called. stop returns their CPU time by working directory,
 // or nothing on a system without /proc. A wrapper in "go test -exec" would be exact, but disables the cache of results.
 func watchTests(goPID int) (stop func() map[string]time.Duration) {
-	done, result := make(chan struct{}), make(chan map[string]time.Duration)
+	done := make(chan struct{})
+	result := make(chan map[string]time.Duration)
 	go func() {
 		runs := map[string]time.Duration{}
 		ticker := time.NewTicker(sampleInterval)

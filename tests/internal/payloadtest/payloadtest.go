@@ -21,15 +21,18 @@ func Unchanged(t *testing.T, work *uow.UnitOfWork) {
 	for b := range 256 {
 		binary = append(binary, byte(b))
 	}
-	large, text := bytes.Repeat(binary, 256<<10/len(binary)+1), []byte(`{"é":"\x00 😀"}`)
-	outbox, inbox := outboxstore.New(work), inboxstore.New(work)
+	large := bytes.Repeat(binary, 256<<10/len(binary)+1)
+	text := []byte(`{"é":"\x00 😀"}`)
+	outbox := outboxstore.New(work)
+	inbox := inboxstore.New(work)
 	for call, payloads := range [][][]byte{{nil}, {{}}, {binary}, {text}, {large}, {nil, {}}, {text, text}, {nil, text, binary, {}, large, {0}, nil}} {
 		var appended []outboxstore.Envelope
 		var accepted []inboxstore.Envelope
 		for i, payload := range payloads {
 			e := outboxstore.Envelope{Topic: "t", Message: message.NewMessage(fmt.Sprint(call, i), payload)}
 			e.IdempotencyKey = fmt.Sprint(call, len(payloads)-i) // the rows are inserted in reverse order
-			appended, accepted = append(appended, e), append(accepted, inboxstore.Envelope{Consumer: "c", Envelope: e})
+			appended = append(appended, e)
+			accepted = append(accepted, inboxstore.Envelope{Consumer: "c", Envelope: e})
 		}
 		for _, duplicate := range []bool{false, true} { // the result of a duplicate has the stored payload
 			out, err := outbox.AppendOwn(t.Context(), appended...)

@@ -26,7 +26,8 @@ func TestModAPIStaysCompatible(t *testing.T) {
 	require.NoError(t, err)
 	var listed []string
 	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") {
 			listed = append(listed, line)
 		}
 	}

@@ -19,7 +19,9 @@ func runCommand(arguments, variables []string, signals <-chan os.Signal) (int, e
 	defer func() { _ = os.RemoveAll(work) }()
 	cmd := exec.Command(arguments[0], arguments[1:]...)
 	cmd.Env = slices.Concat(os.Environ(), variables, []string{"GOTMPDIR=" + work})
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	shared := terminal(os.Stdin)
 	pass := isolate(cmd, shared)
 	if err := cmd.Start(); err != nil {

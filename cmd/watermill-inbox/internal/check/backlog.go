@@ -62,7 +62,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 // The consumer must match, and so must the topic if both have one.
 func serves(handler string, b inboxstore.Backlog) bool {
 	topic, hasTopic := strings.CutPrefix(handler, b.Consumer+"=")
-	return handler == b.Consumer || hasTopic && (b.Topic == "" || topic == b.Topic)
+	return handler == b.Consumer || (hasTopic && (b.Topic == "" || topic == b.Topic))
 }
 
 // ValidateHandlers validates the values of --handler.

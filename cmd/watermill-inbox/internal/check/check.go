@@ -125,7 +125,8 @@ func writeFindings(w io.Writer, findings []Finding) {
 }
 
 func checkRetention(flags retentionFlags) Finding {
-	processed, retry := time.Duration(*flags.processed), time.Duration(*flags.retry)
+	processed := time.Duration(*flags.processed)
+	retry := time.Duration(*flags.retry)
 	if processed == 0 || retry == 0 || processed > retry { // 0 means unlimited retention, or no horizon
 		return pass("retention")
 	}

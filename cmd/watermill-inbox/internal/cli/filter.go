@@ -15,7 +15,8 @@ type Filter struct {
 func (f *Filter) Set(text string) error {
 	previous := f.String()
 	err := f.Value.Set(text)
-	f.Overridden, f.set = f.Overridden || f.set && f.String() != previous, true
+	f.Overridden = f.Overridden || (f.set && f.String() != previous)
+	f.set = true
 	return err
 }
 

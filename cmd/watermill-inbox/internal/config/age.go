@@ -21,7 +21,8 @@ func (a *Age) Set(value string) error {
 func (a *Age) Type() string { return "duration" }
 
 func (a *Age) String() string {
-	d, day := time.Duration(*a), 24*time.Hour
+	d := time.Duration(*a)
+	day := 24 * time.Hour
 	if d > 0 && d%day == 0 {
 		return strconv.Itoa(int(d/day)) + "d"
 	}

@@ -47,8 +47,10 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 		value := flag.Value.String()
 		if !flag.Changed {
 			source := names[0]
-			if value = unquote(app.Getenv(names[0])); value == "" {
-				source, value = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, file[flag.Name].line), file[flag.Name].value
+			value = unquote(app.Getenv(names[0]))
+			if value == "" {
+				source = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, file[flag.Name].line)
+				value = file[flag.Name].value
 			}
 			if value != "" {
 				app.Sources[flag.Name] = source
@@ -93,7 +95,7 @@ var (
 // --exchange and --routing-key, only the form with braces counts, because $events is a valid name.
 func isVariableReference(flag *pflag.Flag, value string) bool {
 	allowsDollar := flag.Name == "exchange" || flag.Name == "routing-key"
-	return bracedReference.MatchString(value) || !allowsDollar && bareReference.MatchString(value)
+	return bracedReference.MatchString(value) || (!allowsDollar && bareReference.MatchString(value))
 }
 
 // unexpandedVariableError returns the usage error for a value such as $DSN. This program does not

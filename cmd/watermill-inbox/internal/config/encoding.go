@@ -39,9 +39,9 @@ func utf16Order(file []byte) binary.ByteOrder {
 	switch {
 	case len(file) < 2:
 		return nil
-	case file[0] == 0xff && file[1] == 0xfe || file[0] != 0 && file[1] == 0:
+	case (file[0] == 0xff && file[1] == 0xfe) || (file[0] != 0 && file[1] == 0):
 		return binary.LittleEndian
-	case file[0] == 0xfe && file[1] == 0xff || file[0] == 0 && file[1] != 0:
+	case (file[0] == 0xfe && file[1] == 0xff) || (file[0] == 0 && file[1] != 0):
 		return binary.BigEndian
 	}
 	return nil

@@ -80,12 +80,14 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 	var errs []error
 	invalid := 0
 	addError := func(line int, format string, args ...any) {
-		if invalid++; invalid <= maxErrors {
+		invalid++
+		if invalid <= maxErrors {
 			errs = append(errs, fmt.Errorf("line %d "+format, append([]any{line}, args...)...))
 		}
 	}
 	for i := 0; i < len(top.Content); i += 2 {
-		key, value := top.Content[i], top.Content[i+1]
+		key := top.Content[i]
+		value := top.Content[i+1]
 		if value.Kind == yaml.AliasNode {
 			value = value.Alias
 		}
@@ -160,7 +162,7 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 				value = wideComment.ReplaceAllString(value, " #")
 			}
 			lines[i] = settingName(m[1]) + ": " + smartQuotes.ReplaceAllString(value, `"$1"$2`)
-		} else if codeFence.MatchString(line) || !inSettings && documentMarker.MatchString(line) {
+		} else if codeFence.MatchString(line) || (!inSettings && documentMarker.MatchString(line)) {
 			lines[i] = ""
 		}
 	}

@@ -23,7 +23,8 @@ func parseJSON(text string) *yaml.Node {
 		token, _ := decoder.Token()
 		name, _ := token.(string)
 		end := int(decoder.InputOffset())
-		line, counted = line+strings.Count(text[counted:end], "\n"), end
+		line = line + strings.Count(text[counted:end], "\n")
+		counted = end
 
 		var raw json.RawMessage
 		_ = decoder.Decode(&raw)

@@ -58,7 +58,8 @@ var secondURL = regexp.MustCompile(`(?i)[,;\s](postgres|postgresql|mysql|mariadb
 func ParseAddress(app *cli.App) (Address, error) {
 	scheme, _, isURL := strings.Cut(app.DSN, "://")
 	_, isMySQLDSN := secrets.MySQLPassword(app.DSN)
-	switch scheme = strings.ToLower(scheme); {
+	scheme = strings.ToLower(scheme)
+	switch {
 	case app.DSN == "":
 		return Address{}, cli.Usagef("no database is configured; set --dsn or %s to postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file", cli.EnvName("dsn"))
 	case isURL && secondURL.MatchString(app.DSN):
@@ -88,7 +89,9 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file", app.Source("dsn"))
 		}
 		if !strings.Contains(parameters, "=") {
-			file, parameters = app.DSN, "" // the question mark is part of the file name
+			// the question mark is part of the file name
+			file = app.DSN
+			parameters = ""
 		}
 		path = "file:" + (&url.URL{Path: file}).EscapedPath()
 	}

@@ -38,7 +38,8 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	if cause, remedy, known := diagnoseMySQL(err); known {
 		return cause, remedy
 	}
-	code, text := SQLState(err), err.Error()
+	code := SQLState(err)
+	text := err.Error()
 	switch {
 	case serverAddress.MatchString(db.file) && isCannotOpen(err):
 		return fmt.Sprintf("%s has no URL scheme, so it was treated as a SQLite file, which does not exist", db.file),

@@ -52,7 +52,8 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 	if err != nil {
 		return Address{}, cli.Usagef("%s has conflicting parameters: %w", app.Source("dsn"), err)
 	}
-	cfg.Addr, cfg.DBName = u.Host, strings.Trim(u.Path, "/")
+	cfg.Addr = u.Host
+	cfg.DBName = strings.Trim(u.Path, "/")
 	if u.Port() == "" {
 		cfg.Addr = net.JoinHostPort(u.Hostname(), "3306")
 	}

@@ -94,7 +94,8 @@ func runAmendment(cmd *cobra.Command, args []string, app *cli.App, b messageBox,
 		noteFilters(app, cmd)
 		a := amendment{box: b, store: b.store(db), verb: "cancel", participle: "canceled"}
 		if due != nil {
-			a.verb, a.participle = "reschedule", "rescheduled"
+			a.verb = "reschedule"
+			a.participle = "rescheduled"
 		}
 		if err := a.confirm(ctx, app, targets, due); err != nil {
 			return err
@@ -121,7 +122,8 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []target,
 		return app.Confirm(ctx, "cancel %s, unless it is too late. This cannot be undone", count)
 	}
 	now := candidates[0].finding.Now // forwarders and subscribers use the database's clock
-	if a.due = due(now); !a.due.After(now) {
+	a.due = due(now)
+	if !a.due.After(now) {
 		return app.Confirm(ctx, "make %s due immediately, because %s is not in the future", count, output.Time(a.due))
 	}
 	return app.Confirm(ctx, "reschedule %s to %s, unless it is too late", count, output.Time(a.due))
@@ -170,7 +172,8 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t target) (j amendm
 		if err != nil {
 			return j, false, err
 		}
-		if changed = result.InTime && before != inbox.StateCanceled; changed {
+		changed = result.InTime && before != inbox.StateCanceled
+		if changed {
 			app.Audit(a.box.name+" "+a.verb, t.name+" "+t.id, 1)
 		}
 		if _, err := t.lookUp(ctx, a.store, result.State); err != nil { // the result is still valid
@@ -179,8 +182,10 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t target) (j amendm
 		}
 	}
 	j = amendmentJSON{Seq: cmp.Or(t.seq, t.finding.Seq), MessageID: t.id, InTime: result.InTime, State: string(result.State)}
-	if j.Consumer = t.name; a.box.name == "outbox" {
-		j.Consumer, j.Topic = "", t.name
+	j.Consumer = t.name
+	if a.box.name == "outbox" {
+		j.Consumer = ""
+		j.Topic = t.name
 	}
 	j.Sentence = a.describe(t, result, changed)
 	return j, changed, nil
@@ -202,7 +207,7 @@ func (a *amendment) describe(t target, result inbox.ChangeResult, changed bool) 
 		return "rescheduled; " + state
 	case result.InTime:
 		return "already " + state
-	case a.box.name == "outbox" && (result.State == inbox.StateStaged || result.State == inbox.StateCanceled && a.verb == "cancel"):
+	case a.box.name == "outbox" && (result.State == inbox.StateStaged || (result.State == inbox.StateCanceled && a.verb == "cancel")):
 		return "too late, because the broker may already have received it; " + state
 	}
 	return "too late; " + state

@@ -211,7 +211,7 @@ func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []m
 			return err
 		}
 		for _, f := range found {
-			if name := cmp.Or(f.Consumer, f.Topic); (e.Consumer == "" && e.Topic == "" || name == e.Consumer || name == e.Topic) &&
+			if name := cmp.Or(f.Consumer, f.Topic); ((e.Consumer == "" && e.Topic == "") || name == e.Consumer || name == e.Topic) &&
 				(e.Tenant == "" || e.Tenant == f.Tenant) {
 				app.Notef("The message has no data to erase: %s", output.Clean(f.String(), 1000))
 				return nil

@@ -103,11 +103,14 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 	err := app.Print(failuresJSON{Groups: list, More: found.More()}, func(w io.Writer) {
 		output.Row(w, "DEAD", "RETRYING", "WHERE", "FIRST SEEN", "LAST SEEN", "LAST MESSAGE ID", "ERROR")
 		for _, g := range found.Groups {
-			where, first, last := "inbox consumer "+g.Consumer, output.Time(g.First), output.Time(g.Last)
+			where := "inbox consumer " + g.Consumer
+			first := output.Time(g.First)
+			last := output.Time(g.Last)
 			if g.Consumer == "" {
 				where = "outbox topic " + g.Topic
 				if g.Failing > g.Uncounted { // the store substitutes due times for the unknown failure times
-					first, last = "-", "-"
+					first = "-"
+					last = "-"
 				}
 			}
 			output.Row(w, g.Dead, g.Failing, where, first, last, g.MessageID, msgstate.DisplayError(g.Error))

@@ -60,7 +60,8 @@ Two older values of --state overlap with retrying:
 --after, --payload-contains and --metadata cannot be used with --state failing. A search omits
 messages without a number, because the inbox does not store their payload or metadata.` + searchHelp,
 	}
-	filter, query := addInboxFilterFlags(cmd), addSearchFlags(cmd)
+	filter := addInboxFilterFlags(cmd)
+	query := addSearchFlags(cmd)
 	var state string
 	var after int64
 	var limit int
@@ -100,7 +101,8 @@ messages without a number, because the inbox does not store their payload or met
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)
-			f.After, f.Limit = after, limit
+			f.After = after
+			f.Limit = limit
 			s := newSearcher(app, db, optional.Inbox, *query)
 			return s.explainList(ctx, strings.ToLower(state), list(ctx, app, db, f, s))
 		})
@@ -113,7 +115,8 @@ func listInbox[Row any](ctx context.Context, s *searcher, f inboxstore.DeadFilte
 	list func(context.Context, inboxstore.DeadFilter) ([]Row, error), seq func(Row) int64,
 ) ([]Row, error) {
 	return listMatches(ctx, s, f.After, f.Limit, seq, func(after int64, limit int) ([]Row, error) {
-		f.After, f.Limit = after, limit
+		f.After = after
+		f.Limit = limit
 		return list(ctx, f)
 	})
 }
@@ -148,7 +151,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	}
 	failing, err := db.Inbox.Failing(ctx, f)
 	switch {
-	case len(failing) > 0 || len(waiting) > 0 && waiting[0].Attempts > 0:
+	case len(failing) > 0 || (len(waiting) > 0 && waiting[0].Attempts > 0):
 		app.Notef("No dead messages match, but some messages are retrying. To list them, add --state retrying")
 	case len(waiting) > 0:
 		app.Notef("No dead messages match, but some messages are waiting after a replay, a pause or an earlier message with their ordering key. To list them, add --state waiting")
@@ -199,7 +202,8 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 // and the inbox does not store. more reports whether there may be older records. The messages in
 // listed are known to be stored, so they are skipped without a query.
 func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, listed []inboxstore.WaitingRow) (records []inboxstore.Failing, more bool, err error) {
-	f.After, f.Limit = 0, inboxstore.MaxPage
+	f.After = 0
+	f.Limit = inboxstore.MaxPage
 	records, err = db.Inbox.Failing(ctx, f)
 	if err != nil {
 		return nil, false, err
@@ -238,7 +242,8 @@ func eachWaiting(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, 
 			return err
 		}
 		for _, row := range page {
-			if f.After = row.Seq; !yield(row) {
+			f.After = row.Seq
+			if !yield(row) {
 				return nil
 			}
 		}

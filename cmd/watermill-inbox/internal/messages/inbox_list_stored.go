@@ -48,7 +48,8 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 }
 
 func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) (found []inbox.Finding, err error) {
-	progress, read := app.NewProgress("read"), 0
+	progress := app.NewProgress("read")
+	read := 0
 	for page, err := range l.pages(ctx, db, f.After) {
 		if err != nil {
 			return nil, err
@@ -72,7 +73,8 @@ func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f i
 				row = stored
 			}
 			s.addListed(row.Seq)
-			if found = append(found, row); len(found) == f.Limit {
+			found = append(found, row)
+			if len(found) == f.Limit {
 				return found, nil
 			}
 		}
@@ -136,7 +138,8 @@ func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
 	f.State, f.Consumer, f.At, f.Now = msgstate.Of(state), rowformat.Consumer(f.Consumer), due.UTC(), now.UTC()
 	if owner, _, _, original := rowformat.ParseOriginal(f.Consumer, f.LastError); original && f.State == inbox.StateHandled {
-		f.State, f.Consumer = inbox.StateEdited, owner
+		f.State = inbox.StateEdited
+		f.Consumer = owner
 	}
 	return f, err
 }
@@ -144,7 +147,7 @@ func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 // candidates returns the rows of page that match f and have the list's state.
 func (l storedList) candidates(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, page []inbox.Finding) (_ []inbox.Finding, err error) {
 	page = slices.DeleteFunc(page, func(m inbox.Finding) bool {
-		return f.Consumer != "" && m.Consumer != f.Consumer || f.Topic != "" && m.Topic != f.Topic || !strings.Contains(m.LastError, f.Error)
+		return (f.Consumer != "" && m.Consumer != f.Consumer) || (f.Topic != "" && m.Topic != f.Topic) || !strings.Contains(m.LastError, f.Error)
 	})
 	switch {
 	case isHealthyAndDue(string(l)):
@@ -170,8 +173,9 @@ func current(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Fin
 	}
 	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
-		if f.Seq == row.Seq || f.Seq == 0 && row.State != inbox.StateEdited {
-			f.Seq, f.Topic = row.Seq, row.Topic
+		if f.Seq == row.Seq || (f.Seq == 0 && row.State != inbox.StateEdited) {
+			f.Seq = row.Seq
+			f.Topic = row.Topic
 			return f, nil
 		}
 	}

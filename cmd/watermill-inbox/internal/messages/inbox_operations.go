@@ -87,7 +87,8 @@ func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) 
 			if len(rows) < f.Limit {
 				return waitingStatuses(ctx, db, rows)
 			}
-			dbTime, readAt = waitingTime(ctx, db, rows...), time.Now()
+			dbTime = waitingTime(ctx, db, rows...)
+			readAt = time.Now()
 		}
 		now := dbTime.Add(time.Since(readAt))
 		return convert(rows, func(row inboxstore.WaitingRow) rowStatus {
@@ -149,7 +150,8 @@ To see which messages --all selects, run "inbox list --state waiting".`,
 
 func inboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
-	filter, query := addInboxFilterFlags(cmd), addSearchFlags(cmd)
+	filter := addInboxFilterFlags(cmd)
+	query := addSearchFlags(cmd)
 	var all bool
 	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -164,11 +166,13 @@ func inboxOperationCommand(app *cli.App, use, short, long string, newOperation f
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)
-			o.pagesByNumber, o.search = true, newSearcher(app, db, optional.Inbox, *query)
+			o.search = newSearcher(app, db, optional.Inbox, *query)
+			o.pagesByNumber = true
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
-				f.After, f.Limit = after, inboxstore.MaxPage
+				f.After = after
+				f.Limit = inboxstore.MaxPage
 				return o.page(ctx, f)
 			}
 			return runOperation(ctx, app, cmd, o, seqs)

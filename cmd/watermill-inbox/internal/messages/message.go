@@ -64,7 +64,8 @@ func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON 
 		text := string(e.Message.Payload)
 		m.PayloadEncoding = "text"
 		if !utf8.ValidString(text) {
-			text, m.PayloadEncoding = base64.StdEncoding.EncodeToString(e.Message.Payload), "base64"
+			text = base64.StdEncoding.EncodeToString(e.Message.Payload)
+			m.PayloadEncoding = "base64"
 		}
 		m.Payload = &text
 	}

@@ -83,7 +83,8 @@ const interruptGrace = 5 * time.Second
 func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o operation, seqs []int64) error {
 	if o.onlyFailed() {
 		accepts := o.accepts
-		o.wanted, o.accepts = stateRetrying, func(s rowStatus) bool { return s.failed && accepts(s) }
+		o.wanted = stateRetrying
+		o.accepts = func(s rowStatus) bool { return s.failed && accepts(s) }
 	}
 	selected, err := selectRows(ctx, app, o, seqs)
 	if err != nil {
@@ -162,7 +163,8 @@ func (o operation) applyPages(ctx context.Context, app *cli.App, seqs []int64, l
 	pageCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
-	pages, p := slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage)), app.NewProgress(o.participle)
+	pages := slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage))
+	p := app.NewProgress(o.participle)
 	if o.lastFirst {
 		slices.Reverse(pages)
 	}
@@ -171,7 +173,8 @@ func (o operation) applyPages(ctx context.Context, app *cli.App, seqs []int64, l
 			return total, nil, err
 		}
 		changed, err := o.apply(pageCtx, page...)
-		if total += changed.Changed; err != nil {
+		total += changed.Changed
+		if err != nil {
 			return total, nil, err
 		}
 		found, err := o.findUnchanged(ctx, page, changed.Changed, limit-len(unchanged))
@@ -322,7 +325,8 @@ func parseSeqs(args []string) ([]int64, error) {
 // validateSelection requires message numbers, a filter or --all. Numbers cannot be combined with
 // the other two.
 func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all bool) error {
-	filtered, empty := false, ""
+	filtered := false
+	empty := ""
 	for _, name := range filters {
 		switch {
 		case !cmd.Flags().Changed(name):

@@ -67,7 +67,8 @@ func (s *selectedRows) add(o operation, row rowStatus) {
 		s.skipped.add(row)
 		return
 	}
-	s.seqs, s.consumers[row.consumer] = append(s.seqs, row.seq), true
+	s.seqs = append(s.seqs, row.seq)
+	s.consumers[row.consumer] = true
 	s.accepted.add(row)
 	if !row.failed {
 		s.healthy.add(row)
@@ -120,7 +121,7 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 		if err != nil {
 			return nil, err
 		}
-		if changed == 0 || o.accepts(row) || o.removes && row.state != "" {
+		if changed == 0 || o.accepts(row) || (o.removes && row.state != "") {
 			rows = append(rows, row)
 		}
 	}
@@ -171,10 +172,12 @@ type tally struct {
 }
 
 func (t *tally) add(row rowStatus) {
-	if t.n++; t.n == 1 {
+	t.n++
+	if t.n == 1 {
 		t.counts = map[string]int{}
 	}
-	if t.counts[row.state]++; t.counts[row.state] == 1 {
+	t.counts[row.state]++
+	if t.counts[row.state] == 1 {
 		t.states = append(t.states, row.state)
 	}
 	if t.n <= maxListed {
@@ -185,7 +188,8 @@ func (t *tally) add(row rowStatus) {
 // describe returns a text such as "1 scheduled and 2 retrying messages (numbers 4, 7, 9)".
 func (t *tally) describe() string {
 	states := convert(t.states, func(state string) string { return fmt.Sprintf("%d %s", t.counts[state], state) })
-	format, list := "%s messages (numbers %s)", strings.Join(t.numbers, ", ")
+	format := "%s messages (numbers %s)"
+	list := strings.Join(t.numbers, ", ")
 	switch {
 	case t.n == 1:
 		format = "%s message (number %s)"

@@ -39,7 +39,8 @@ func (d *deadRows) replay(ctx context.Context, seqs ...int64) (stdout, stderr st
 			return convert(d.seqs[i:min(len(d.seqs), i+outboxstore.MaxPage)], status), nil
 		},
 		read: func(_ context.Context, seq int64) (rowStatus, error) {
-			if d.queries++; slices.Contains(d.seqs, seq) {
+			d.queries++
+			if slices.Contains(d.seqs, seq) {
 				return status(seq), nil
 			}
 			return rowStatus{seq: seq}, nil

@@ -69,7 +69,8 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 Without --state, all messages are listed. The canceled list reads the table in order until the page
 is full, which is slow if few messages match.` + searchHelp,
 	}
-	filter, query := addOutboxFilterFlags(cmd), addSearchFlags(cmd)
+	filter := addOutboxFilterFlags(cmd)
+	query := addSearchFlags(cmd)
 	var state string
 	var after int64
 	var limit int
@@ -91,9 +92,11 @@ is full, which is slow if few messages match.` + searchHelp,
 		}
 		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			f, s := filter(), newSearcher(app, db, optional.Outbox, *query)
+			f := filter()
+			s := newSearcher(app, db, optional.Outbox, *query)
 			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, func(after int64, limit int) ([]outboxRow, error) {
-				f.After, f.Limit = after, limit
+				f.After = after
+				f.Limit = limit
 				return selection.list(ctx, db, f)
 			})
 			if err != nil {
@@ -147,7 +150,8 @@ func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep
 			if keep != nil && !keep(row.status) {
 				continue
 			}
-			if rows = append(rows, row); len(rows) == limit {
+			rows = append(rows, row)
+			if len(rows) == limit {
 				return rows, nil
 			}
 		}

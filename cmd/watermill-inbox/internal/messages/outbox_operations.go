@@ -54,7 +54,8 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 
 func outboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
-	filter, query := addOutboxFilterFlags(cmd), addSearchFlags(cmd)
+	filter := addOutboxFilterFlags(cmd)
+	query := addSearchFlags(cmd)
 	var all bool
 	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -68,11 +69,14 @@ func outboxOperationCommand(app *cli.App, use, short, long string, newOperation 
 		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
-			o.pagesByNumber, o.search = true, newSearcher(app, db, optional.Outbox, *query)
+			o.search = newSearcher(app, db, optional.Outbox, *query)
+			o.pagesByNumber = true
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
-				f.State, f.After, f.Limit = cmp.Or(o.state, outboxstore.Dead), after, outboxstore.MaxPage
+				f.State = cmp.Or(o.state, outboxstore.Dead)
+				f.After = after
+				f.Limit = outboxstore.MaxPage
 				rows, err := listOutbox(ctx, db, f, o.accepts)
 				return convert(rows, func(row outboxRow) rowStatus { return row.status }), err
 			}

@@ -85,7 +85,8 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 	}
 	summary := fmt.Sprintf("%s %q was already paused; the pause is unchanged", b.noun, p.Name)
 	if changed {
-		result.Changed, summary = 1, fmt.Sprintf("%s %q paused", b.noun, p.Name)
+		result.Changed = 1
+		summary = fmt.Sprintf("%s %q paused", b.noun, p.Name)
 	}
 	if result.Unknown {
 		summary += ", but the database has no messages for this " + b.noun
@@ -118,7 +119,8 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 	if err := app.CanConfirm(); err != nil {
 		return err
 	}
-	result, summary := pauseResultJSON{Name: name}, fmt.Sprintf("there is no pause named %q", name)
+	result := pauseResultJSON{Name: name}
+	summary := fmt.Sprintf("there is no pause named %q", name)
 	if i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name }); i >= 0 {
 		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.noun, name, pauses[i].describe()); err != nil {
 			return err
@@ -128,7 +130,8 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 			return err
 		}
 		if changed {
-			result.Changed, summary = 1, fmt.Sprintf("pause %q ended; every replica notices within 5 seconds", name)
+			result.Changed = 1
+			summary = fmt.Sprintf("pause %q ended; every replica notices within 5 seconds", name)
 		}
 		app.Audit(b.name+" resume", name, result.Changed)
 	}
@@ -181,7 +184,7 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 // matches reports whether the pause named pause applies to name.
 func (b messageBox) matches(pause, name string) bool {
 	prefix, isPrefix := strings.CutSuffix(pause, "*")
-	return pause == name || b.prefixes && isPrefix && strings.HasPrefix(name, prefix)
+	return pause == name || (b.prefixes && isPrefix && strings.HasPrefix(name, prefix))
 }
 
 func (b messageBox) readPauses(ctx context.Context, db *database.DB) ([]pauseJSON, error) {

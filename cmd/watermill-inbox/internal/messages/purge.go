@@ -103,7 +103,8 @@ func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge
 		more = pace.Do(ctx, func() bool {
 			var n int64
 			n, err = chunk()
-			if total += n; err != nil || n < database.PurgeChunk {
+			total += n
+			if err != nil || n < database.PurgeChunk {
 				return false
 			}
 			p.Report(total, 0)

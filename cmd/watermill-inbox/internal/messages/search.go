@@ -174,7 +174,8 @@ func listMatches[Row any](ctx context.Context, s *searcher, after int64, limit i
 				return nil, err
 			}
 			s.addListed(seq(row))
-			if rows = append(rows, row); len(rows) == limit {
+			rows = append(rows, row)
+			if len(rows) == limit {
 				return rows, nil
 			}
 		}

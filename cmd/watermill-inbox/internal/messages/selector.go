@@ -31,7 +31,8 @@ func NewSelector(cmd *cobra.Command, flag, value string) (Selector, bool) {
 	s := Selector{cmd: cmd, kind: flag, source: "--" + flag, value: value}
 	if flag == "" {
 		placeholder := strings.Trim(strings.TrimPrefix(cmd.Use, cmd.Name()), " [].")
-		s.kind, s.source = strings.ToLower(placeholder), "the "+placeholder+" argument"
+		s.kind = strings.ToLower(placeholder)
+		s.source = "the " + placeholder + " argument"
 	}
 	return s, slices.Contains([]string{"id", "key", "tenant", "consumer", "topic", "ordering-key", "error", "group", "without"}, s.kind)
 }
@@ -89,7 +90,7 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 	case s.kind == "topic":
 		names, err := db.Topics(ctx, s.value)
 		return slices.ContainsFunc(names, func(name string) bool {
-			return name == s.value || s.cmd.Name() == "pause" && outboxBox.matches(s.value, name)
+			return name == s.value || (s.cmd.Name() == "pause" && outboxBox.matches(s.value, name))
 		}), err
 	}
 	return nonEmpty(db.Outbox.List(ctx, outboxstore.Filter{
@@ -99,7 +100,7 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 
 func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (bool, error) {
 	switch l, isLookup := s.lookup(); {
-	case s.cmd.Parent().Name() == outboxBox.name || s.cmd.Name() == "erase" && s.kind == "topic":
+	case s.cmd.Parent().Name() == outboxBox.name || (s.cmd.Name() == "erase" && s.kind == "topic"):
 		return false, nil
 	case isLookup:
 		return nonEmpty(db.Inbox.Find(ctx, l))
@@ -158,7 +159,7 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 		page, err = optional.Query(ctx, statements, "scan_processed", args, func(scan sqlrun.Scan) (key inbox.Key, err error) {
 			var owner *string
 			err = scan(&key.Consumer, &key.MessageID, &owner)
-			found = found || owner != nil && *owner == tenant
+			found = found || (owner != nil && *owner == tenant)
 			return key, err
 		})
 		if len(page) < inboxstore.MaxPage {

@@ -161,7 +161,8 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	if err != nil || row.State == "" {
 		return s, err
 	}
-	s.consumer, s.reused = rowformat.Consumer(row.Queue), rowformat.IsReused(row.MessageID)
+	s.consumer = rowformat.Consumer(row.Queue)
+	s.reused = rowformat.IsReused(row.MessageID)
 	if row.State == "processed" {
 		s.state = stateProcessed
 		if _, original := rowformat.OriginalOwner(row.Queue); original {
@@ -181,13 +182,15 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	}
 	failedBefore := row.Attempts > 0 || row.LastError != ""
 	s.waiting = row.State != "dead" && (failedBefore || rowformat.IsRetryQueue(row.Queue))
-	s.dead, s.failed = row.State == "dead", row.Attempts > 0
+	s.dead = row.State == "dead"
+	s.failed = row.Attempts > 0
 	s.delayed = row.State == "accepted" && failedBefore && row.At.After(now)
 	s.state = inbox.Finding{State: msgstate.Of(row.State), Attempts: row.Attempts, At: row.At, Now: now}.StateName()
 	for _, f := range found { // a redelivery from the broker supersedes the stored copy
 		switch {
 		case f.State == inbox.StateHandled && f.Seq == 0:
-			s.state, s.waiting = stateProcessed, false
+			s.state = stateProcessed
+			s.waiting = false
 		case f.State == inbox.StateRunning:
 			s.state = stateRunning
 		case f.Seq == seq && s.state == statePending:
@@ -205,8 +208,9 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 	}
 	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
-		if f.Seq == s.seq || f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue) {
-			if s.erased = f.Erased; f.State == inbox.StateCanceled {
+		if f.Seq == s.seq || (f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue)) {
+			s.erased = f.Erased
+			if f.State == inbox.StateCanceled {
 				s.state = stateCanceled
 			}
 		}

@@ -46,9 +46,11 @@ func Field(w io.Writer, name string, value any) {
 // each further line to the value column, so that the text cannot imitate another field. It keeps
 // tabs, so w must be a [tabwriter.Writer] that strips escapes.
 func Multiline(w io.Writer, name, text string) {
-	label, lines := name+":", 0
+	label := name + ":"
+	lines := 0
 	for line := range strings.Lines(text) {
-		if lines++; lines > maxLines {
+		lines++
+		if lines > maxLines {
 			Row(w, "", "… use --json to see the remaining lines")
 			return
 		}

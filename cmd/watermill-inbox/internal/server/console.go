@@ -86,7 +86,8 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 	}
 	access.User = c.user
 	if c.UserHeader != "" {
-		if access.User = r.Header.Get(c.UserHeader); access.User == "" {
+		access.User = r.Header.Get(c.UserHeader)
+		if access.User == "" {
 			return console.Access{}
 		}
 	}

@@ -136,7 +136,8 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		return cli.Usagef("%w", err)
 	}
 	defer func() { err = errors.Join(err, publisher.Close()) }()
-	c.Logger, c.MeterProvider = logger, metrics.provider
+	c.MeterProvider = metrics.provider
+	c.Logger = logger
 	forwarder, err := outboxstore.NewForwarder(db.Outbox, publisher, c.ForwarderConfig)
 	if err != nil {
 		return cli.Usagef("%w", err)

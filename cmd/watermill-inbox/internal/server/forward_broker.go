@@ -53,7 +53,8 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 			return cli.Usagef("%s cannot be used: %w", app.Source("amqp-ca-file"), withoutPath(err))
 		}
 	}
-	cert, key := app.Source("amqp-cert-file"), app.Source("amqp-key-file")
+	cert := app.Source("amqp-cert-file")
+	key := app.Source("amqp-key-file")
 	if (b.cert == "") != (b.key == "") {
 		return cli.Usagef("%s and %s must be set together", cert, key)
 	}

@@ -45,7 +45,8 @@ func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error
 		if fault := next.Fault(); fault != "" {
 			return outboxstore.TopicFilter{}, cli.Usagef("%s %s", app.Source(option.flag), fault)
 		}
-		if filter = filter.And(next); filter.None() {
+		filter = filter.And(next)
+		if filter.None() {
 			return outboxstore.TopicFilter{}, cli.Usagef("%s leaves no topic to publish; exclude fewer topics", app.Source(option.flag))
 		}
 	}

@@ -21,7 +21,8 @@ import (
 // mode, where each transaction may use a different connection.
 func PgBouncerDSN(t testing.TB) (direct, through string) {
 	t.Helper()
-	superuser, pooler := address(t, services.PostgresVariable), address(t, services.PgBouncerVariable)
+	superuser := address(t, services.PostgresVariable)
+	pooler := address(t, services.PgBouncerVariable)
 	name := newDatabase(t, superuser, emptyTemplate)
 	return withDatabase(superuser, name), withDatabase(pooler, name)
 }
@@ -30,7 +31,8 @@ func PgBouncerDSN(t testing.TB) (direct, through string) {
 // statements: PgBouncer 1.18 can crash if a connection closes during a cancel request.
 func PrivatePgBouncerDSN(t testing.TB) (direct, through string) {
 	t.Helper()
-	superuser, pooler := address(t, services.PostgresVariable), private(t, "pgbouncer", services.PgBouncerVariable)
+	superuser := address(t, services.PostgresVariable)
+	pooler := private(t, "pgbouncer", services.PgBouncerVariable)
 	name := newDatabase(t, superuser, emptyTemplate)
 	return withDatabase(superuser, name), withDatabase(pooler.URL, name)
 }

@@ -27,7 +27,8 @@ func open(t *testing.T, dsn string) *sql.DB {
 }
 
 func TestEachCallGetsItsOwnDatabase(t *testing.T) {
-	one, two := servicetest.PostgresDSN(t), servicetest.PostgresDSN(t)
+	one := servicetest.PostgresDSN(t)
+	two := servicetest.PostgresDSN(t)
 	require.NotEqual(t, one, two)
 	_, err := open(t, one).Exec("CREATE TABLE only_in_one ()")
 	require.NoError(t, err)
@@ -67,7 +68,8 @@ func TestIsolatedCopyUsesAnotherServer(t *testing.T) {
 		require.NoError(t, open(t, dsn).QueryRow("SELECT pg_postmaster_start_time()").Scan(&at))
 		return at
 	}
-	shared, isolated := started(template.Copy(t)), started(template.IsolatedCopy(t))
+	shared := started(template.Copy(t))
+	isolated := started(template.IsolatedCopy(t))
 	external, managed := os.LookupEnv(services.ExternalVariable)
 	assert.Equal(t, !managed || strings.Contains(external, "postgres"), isolated.Equal(shared), "only an external server is shared")
 	assert.True(t, isolated.Equal(started(template.IsolatedCopy(t))), "the package starts one server")

@@ -34,7 +34,8 @@ func (a assignment) queues() map[string]string {
 	placed := a.Topics + ".placed"
 	topics := map[string]string{billing: placed, ledger: placed, tracking: placed, observer: placed, mailing: a.Topics + ".charged"}
 	if !a.basic() {
-		topics[intake], topics[printing] = placed, a.Topics+".labeled"
+		topics[intake] = placed
+		topics[printing] = a.Topics + ".labeled"
 	}
 	return topics
 }

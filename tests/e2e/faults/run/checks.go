@@ -36,7 +36,8 @@ func checks(e engine, basic bool) []check {
 
 // commonChecks requires one effect per order from all consumers, and the order of each key from the ordered ones.
 func commonChecks(e engine, all, ordered []string) []check {
-	names, consumers := strings.Join(all, `' AS name UNION ALL SELECT '`), list(all)
+	names := strings.Join(all, `' AS name UNION ALL SELECT '`)
+	consumers := list(all)
 	const waits = `concat_ws(' ', state, 'attempt', attempt, 'due', due_at, 'leased until', lease_until, last_error)`
 	return []check{
 		{effectDoubled, true, `

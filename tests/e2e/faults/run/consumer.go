@@ -214,7 +214,8 @@ func (s subscribing) Subscribe(ctx context.Context, topic string) (<-chan *messa
 func (s *stack) observed(next message.HandlerFunc) message.HandlerFunc {
 	const slowest = 10 * time.Millisecond
 	return func(msg *message.Message) ([]*message.Message, error) {
-		consumer, id := message.HandlerNameFromCtx(msg.Context()), orderOf(msg).ID
+		consumer := message.HandlerNameFromCtx(msg.Context())
+		id := orderOf(msg).ID
 		s.history.add(delivered, consumer, id)
 		time.Sleep(rand.N(slowest))
 		produced, err := next(msg)

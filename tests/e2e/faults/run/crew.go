@@ -32,7 +32,8 @@ func (s *site) enlist(ctx context.Context, dsn string, common assignment) (err e
 	for _, role := range []string{producer, forwarder, consumer} {
 		for i := range perRole {
 			m := &member{role: role, given: common}
-			m.given.Name, m.given.Pool = role+"-"+strconv.Itoa(i+1), 3*inFlight
+			m.given.Name = role + "-" + strconv.Itoa(i+1)
+			m.given.Pool = 3 * inFlight
 			m.log = filepath.Join(filepath.Dir(common.History), m.given.Name+".log")
 			if i == 0 {
 				m.given.Clock = 0

@@ -32,7 +32,8 @@ func (s *site) work(ctx context.Context) (w work, err error) {
 // drain waits until all messages are processed, and reports a violation if progress stops. Unacknowledged deliveries
 // are invisible while a process holds them, so drain stops the processes and checks for requeued messages.
 func (s *site) drain(ctx context.Context, roles ...string) ([]violation, error) {
-	last, moved := work{}, time.Now()
+	last := work{}
+	moved := time.Now()
 	for {
 		if err := s.settle(ctx, &last, &moved); err != nil {
 			return nil, err
@@ -56,7 +57,8 @@ func (s *site) drain(ctx context.Context, roles ...string) ([]violation, error) 
 // settle waits until no work is left and the history has stopped growing, or until progress has stalled for patience.
 func (s *site) settle(ctx context.Context, last *work, moved *time.Time) error {
 	const still = time.Second
-	size, since := int64(0), time.Now()
+	size := int64(0)
+	since := time.Now()
 	for {
 		pause(ctx, 100*time.Millisecond)
 		if last.outbox+last.inbox+last.queues > 1000 { // frequent counts of large tables would slow the drain
@@ -67,12 +69,14 @@ func (s *site) settle(ctx context.Context, last *work, moved *time.Time) error {
 			return err
 		}
 		if now != *last {
-			*last, *moved = now, time.Now()
+			*last = now
+			*moved = time.Now()
 		}
 		if now := s.history.size(); now != size {
-			size, since = now, time.Now()
+			size = now
+			since = time.Now()
 		}
-		if now.nothingLeft() && time.Since(since) > still || time.Since(*moved) > patience {
+		if (now.nothingLeft() && time.Since(since) > still) || time.Since(*moved) > patience {
 			return nil
 		}
 	}

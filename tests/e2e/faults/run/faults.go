@@ -56,7 +56,8 @@ var faultKinds = []faultKind{
 		return h.database.start(ctx)
 	}},
 	{name: "RabbitMQ restarts", do: func(ctx context.Context, h *hand) error {
-		crash, began := h.IntN(2) == 0, time.Now()
+		crash := h.IntN(2) == 0
+		began := time.Now()
 		defer func() { pause(ctx, time.Since(began)) }() // stay up for as long as the outage lasted, even on a slow machine
 		defer h.everybody(&h.rabbitmq.Mutex)()
 		end := h.rabbitmq.Stop

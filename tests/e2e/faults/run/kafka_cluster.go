@@ -49,17 +49,20 @@ func (k *kafkaSite) groups() []string {
 func (k *kafkaSite) connect(ctx context.Context, random *rand.Rand) (err error) {
 	topic := kmsg.CreateTopicsRequestTopic{Topic: k.topics, NumPartitions: kafkaPartitions, ReplicationFactor: -1}
 	if k.cluster != nil {
-		k.Brokers, k.Session = k.cluster.URLs(), minSession
+		k.Brokers = k.cluster.URLs()
+		k.Session = minSession
 		topic.ReplicationFactor = kafkaBrokers
 		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: kmsg.StringPtr("2")}}
 	} else if brokers := os.Getenv(kafkatest.Variable); brokers != "" {
-		k.Brokers, k.Session = strings.Split(brokers, ","), minSession
+		k.Brokers = strings.Split(brokers, ",")
+		k.Session = minSession
 	} else {
 		if k.fake, err = kfake.NewCluster(kfake.NumBrokers(kafkaBrokers), kfake.GroupMinSessionTimeout(lease)); err != nil {
 			return err
 		}
 		k.leaving = append(k.leaving, func() error { k.fake.Close(); return nil })
-		k.Brokers, k.Session = k.fake.ListenAddrs(), lease
+		k.Brokers = k.fake.ListenAddrs()
+		k.Session = lease
 	}
 	k.client, err = kgo.NewClient(kgo.SeedBrokers(k.Brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(metadataAge))
 	if err != nil {
@@ -95,7 +98,8 @@ func (k *kafkaSite) connect(ctx context.Context, random *rand.Rand) (err error) 
 
 func (k *kafkaSite) deleteTopic(ctx context.Context) error {
 	request := kmsg.NewPtrDeleteTopicsRequest()
-	request.TopicNames, request.Topics = []string{k.topics}, []kmsg.DeleteTopicsRequestTopic{{Topic: &k.topics}}
+	request.TopicNames = []string{k.topics}
+	request.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &k.topics}}
 	response, err := request.RequestWith(ctx, k.client)
 	if err != nil {
 		return err
@@ -145,7 +149,8 @@ func (k *kafkaSite) readLag(ctx context.Context) (int, error) {
 	}
 	var end int64
 	for _, p := range response.Topics[0].Partitions {
-		end, err = end+p.Offset, errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
+		end = end + p.Offset
+		err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
 	}
 	lag := end - k.records.Load()
 	for _, group := range k.groups() {

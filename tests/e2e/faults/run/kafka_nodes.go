@@ -28,7 +28,8 @@ func (k *kafkaSite) freezeBroker(ctx context.Context, h *hand) error {
 // end after the cluster has replaced the leader. It returns when all replicas are in sync, so that only one broker
 // is unavailable at a time.
 func (k *kafkaSite) onLeader(ctx context.Context, h *hand, state string, begin, end func(*services.Server) error) error {
-	partition, lasts := h.IntN(kafkaPartitions), h.draw(k.Session/2)
+	partition := h.IntN(kafkaPartitions)
+	lasts := h.draw(k.Session / 2)
 	leaders, err := k.awaitInSync(ctx)
 	if err != nil {
 		return err
@@ -98,7 +99,8 @@ func (k *kafkaSite) leaders(ctx context.Context, node int) (leaders []int, inSyn
 		leaders = make([]int, kafkaPartitions)
 		for _, p := range topic.Partitions {
 			var found bool
-			if leaders[p.Partition], found = nodes[p.Leader]; !found {
+			leaders[p.Partition], found = nodes[p.Leader]
+			if !found {
 				return nil, false, kerr.LeaderNotAvailable
 			}
 		}

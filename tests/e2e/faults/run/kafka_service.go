@@ -99,9 +99,12 @@ func (s *stack) kafkaSubscriber(group string) (message.Subscriber, error) {
 		}}, s.logger)
 	}
 	cfg := wmkafka.DefaultSaramaSubscriberConfig()
-	cfg.ClientID, cfg.Consumer.Offsets.Initial = id, sarama.OffsetOldest
+	cfg.ClientID = id
+	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
 	g := &cfg.Consumer.Group
-	g.Session.Timeout, g.Heartbeat.Interval, g.Rebalance.Timeout = k.Session, heartbeat, rebalance
+	g.Session.Timeout = k.Session
+	g.Heartbeat.Interval = heartbeat
+	g.Rebalance.Timeout = rebalance
 	return wmkafka.NewSubscriber(wmkafka.SubscriberConfig{
 		Brokers: k.Brokers, ConsumerGroup: group, Unmarshaler: wmkafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg,
 	}, s.logger)

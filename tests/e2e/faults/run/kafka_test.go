@@ -15,7 +15,11 @@ const flawless = "double=0 lost=0 keys_out_of_order=0"
 // runOnKafka requires the exit status, and output that matches the patterns.
 func runOnKafka(t *testing.T, run trial, status int, patterns ...string) {
 	var out bytes.Buffer
-	run.kafka, run.seed, run.database, run.dir, run.out = true, 1, servicetest.PrivatePostgres(t), t.TempDir(), &out
+	run.kafka = true
+	run.seed = 1
+	run.database = servicetest.PrivatePostgres(t)
+	run.dir = t.TempDir()
+	run.out = &out
 	got := run.run(t.Context())
 	t.Log(&out)
 	require.Equal(t, status, got)

@@ -87,7 +87,8 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 func (k *kafkaSite) produce(ctx context.Context, t trial, complete *atomic.Bool) error {
 	const perTransaction, maxBacklog = 50, 2000
 	const caughtUp = `SELECT coalesce(min(n), 0) >= %d FROM (SELECT count(*) AS n FROM effects GROUP BY consumer) AS e`
-	work, random := uow.New(uow.SQL(k.db), k.dialect), t.random(0)
+	work := uow.New(uow.SQL(k.db), k.dialect)
+	random := t.random(0)
 	publisher := outboxstore.New(work).Publisher()
 	pace := time.NewTicker(max(t.lasts*perTransaction/time.Duration(t.messages), time.Millisecond))
 	defer pace.Stop()
@@ -113,7 +114,8 @@ func (k *kafkaSite) produce(ctx context.Context, t trial, complete *atomic.Bool)
 				payload, _ := json.Marshal(o) // never fails
 				msg := message.NewMessageWithContext(ctx, o.ID, payload)
 				outboxstore.SetOrderingKey(msg, key)
-				messages, rows = append(messages, msg), append(rows, fmt.Sprintf("('%s', %d, '%s', '-')", key, i, o.ID))
+				messages = append(messages, msg)
+				rows = append(rows, fmt.Sprintf("('%s', %d, '%s', '-')", key, i, o.ID))
 			}
 			_, err = tx.ExecContext(ctx, `INSERT INTO orders (key, n, id, process) VALUES `+strings.Join(rows, ", "))
 			return errors.Join(err, publisher.Publish(k.topics, messages...))
@@ -128,7 +130,8 @@ func (k *kafkaSite) produce(ctx context.Context, t trial, complete *atomic.Bool)
 func kafkaKey(i int) string { return fmt.Sprintf("key-%d", i) }
 
 func drawOrder(random *rand.Rand, n int64) (key string, o order) {
-	if key = kafkaKey(random.IntN(kafkaKeys)); random.IntN(4) == 0 {
+	key = kafkaKey(random.IntN(kafkaKeys))
+	if random.IntN(4) == 0 {
 		key = kafkaKey(random.IntN(hotKeys))
 	}
 	if random.IntN(100) == 0 {

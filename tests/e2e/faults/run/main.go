@@ -65,7 +65,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		_, _ = fmt.Fprintf(out, "faults: give -seed, -minutes above 0 and, to see a violation, -broken with one of: %s\n", strings.Join(variantNames(), ", "))
 		return statusFailed
 	}
-	if _, known := engines[*database]; !known || *before != "" && *database != defaultEngine {
+	if _, known := engines[*database]; !known || (*before != "" && *database != defaultEngine) {
 		_, _ = fmt.Fprintln(out, "faults: -database is postgres or mariadb, and postgres where -before is given")
 		return statusFailed
 	}

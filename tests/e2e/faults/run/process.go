@@ -39,7 +39,8 @@ type member struct {
 // start keeps the process running until finish.
 func (m *member) start() {
 	m.mu.Lock()
-	m.ending, m.stopped = false, make(chan struct{})
+	m.ending = false
+	m.stopped = make(chan struct{})
 	m.mu.Unlock()
 	go func() {
 		defer close(m.stopped)
@@ -75,7 +76,9 @@ func (m *member) once() bool {
 		return false
 	}
 	err = cmd.Start()
-	m.cmd, m.stdin, m.killed = cmd, stdin, false
+	m.cmd = cmd
+	m.stdin = stdin
+	m.killed = false
 	m.mu.Unlock()
 	if err != nil {
 		return m.failed(err)

@@ -50,7 +50,8 @@ func produce(ctx context.Context, s *stack, ready func()) error {
 	var group sync.WaitGroup
 	for i := range keys {
 		group.Go(func() {
-			key, n := fmt.Sprintf("%s/%d", s.Name, i), 0
+			key := fmt.Sprintf("%s/%d", s.Name, i)
+			n := 0
 			for ctx.Err() == nil {
 				err := s.next(ctx, key, &n)
 				if err == nil {

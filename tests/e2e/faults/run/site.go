@@ -69,7 +69,8 @@ func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
 	if err != nil {
 		return s, err
 	}
-	common.History, common.Topics = s.history.file.Name(), s.topics
+	common.History = s.history.file.Name()
+	common.Topics = s.topics
 	s.checks = checks(s.engine, common.basic())
 	if !common.basic() {
 		if err := migrate.Throttle(ctx, s.db, s.dialect); err != nil {
@@ -123,7 +124,8 @@ func (s *site) see(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.seen[id] {
-		s.seen[id], s.published = true, append(s.published, id)
+		s.seen[id] = true
+		s.published = append(s.published, id)
 	}
 }
 

@@ -39,7 +39,8 @@ func (t trial) random(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(t.
 
 // run runs the trial, prints its result and returns the exit code.
 func (t trial) run(ctx context.Context) int {
-	count, try := newCounter(), t.try
+	count := newCounter()
+	try := t.try
 	if t.kafka {
 		try = t.tryKafka
 	}

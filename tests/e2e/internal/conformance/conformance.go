@@ -73,7 +73,7 @@ func (d Driver) cases() []testCase {
 // Run runs the named cases, or all cases that apply to the driver. Each case gets a new database.
 func Run(t *testing.T, d Driver, only ...string) {
 	cases := slices.DeleteFunc(d.cases(), func(c testCase) bool {
-		return !c.applies || only != nil && !slices.Contains(only, c.name)
+		return !c.applies || (only != nil && !slices.Contains(only, c.name))
 	})
 	if only != nil {
 		require.Len(t, cases, len(only), "unknown case")

@@ -74,14 +74,17 @@ func conflict(s *service) {
 		locked.Add(2)
 		var acks []func()
 		for i := range 2 {
-			r, meet := s.replica(3), sync.OnceFunc(func() { locked.Done(); locked.Wait() })
-			first, second := fmt.Sprint(update, 1+i), fmt.Sprint(update, 2-i)
+			r := s.replica(3)
+			meet := sync.OnceFunc(func() { locked.Done(); locked.Wait() })
+			first := fmt.Sprint(update, 1+i)
+			second := fmt.Sprint(update, 2-i)
 			if level == sql.LevelSerializable {
 				first = "SELECT sum(balance) FROM accounts"
 			}
 			acks = append(acks, r.serve(router.Config{Retry: oneAttempt}, router.SubscriberConfig{Isolation: level}, func(msg *message.Message) error {
 				err := r.inTx(msg.Context(), first)
-				if meet(); err == nil {
+				meet()
+				if err == nil {
 					err = r.inTx(msg.Context(), second)
 				}
 				if err != nil {
@@ -98,7 +101,8 @@ func conflict(s *service) {
 }
 
 func busyDatabase(s *service) {
-	ctx, r := s.t.Context(), s.replica(1)
+	ctx := s.t.Context()
+	r := s.replica(1)
 	_, err := r.db.ExecContext(ctx, "PRAGMA busy_timeout = 20")
 	require.NoError(s.t, err)
 	writer, err := s.admin.BeginTx(ctx, nil)
@@ -110,9 +114,15 @@ func busyDatabase(s *service) {
 
 // The server ends the handler's session, which does not count as an attempt.
 func lostSession(s *service) {
-	own, kill, sleep, sessions := "SELECT pg_backend_pid()", "SELECT pg_terminate_backend(%d)", "SELECT pg_sleep(60)", "pg_stat_activity WHERE pid = %d"
+	own := "SELECT pg_backend_pid()"
+	kill := "SELECT pg_terminate_backend(%d)"
+	sleep := "SELECT pg_sleep(60)"
+	sessions := "pg_stat_activity WHERE pid = %d"
 	if s.onMySQL() {
-		own, kill, sleep, sessions = "SELECT CONNECTION_ID()", "KILL %d", "DO SLEEP(60)", "information_schema.processlist WHERE id = %d"
+		own = "SELECT CONNECTION_ID()"
+		kill = "KILL %d"
+		sleep = "DO SLEEP(60)"
+		sessions = "information_schema.processlist WHERE id = %d"
 	}
 	running := make(chan int)
 	resume := make(chan struct{})
@@ -130,7 +140,8 @@ func lostSession(s *service) {
 		if msg.UUID == "statement" {
 			err = s.inTx(msg.Context(), sleep)
 		}
-		if <-resume; msg.UUID == "idle" {
+		<-resume
+		if msg.UUID == "idle" {
 			err = s.inTx(msg.Context(), own)
 		}
 		return err
@@ -280,7 +291,8 @@ func (s *service) failsOnce(fail func(context.Context) error) {
 
 // The lookup of a processed message times out. The next lookup on that connection must not get its response.
 func lookupTimeout(s *service) {
-	ctx, r := s.t.Context(), s.replica(1)
+	ctx := s.t.Context()
+	r := s.replica(1)
 	processed := inbox.Key{Consumer: consumer, MessageID: "processed"}
 	require.NoError(s.t, r.work.Do(ctx, func(ctx context.Context) error {
 		_, err := r.inbox.TryBegin(ctx, processed)

@@ -46,7 +46,8 @@ func delayedRetry(s *service) {
 	var runs atomic.Int32
 	retry := router.Retry{Tries: 1, Aside: router.On, Pauses: []time.Duration{time.Second}}
 	s.serve(router.Config{Retry: retry}, router.SubscriberConfig{}, func(msg *message.Message) error {
-		if assert.Equal(s.t, everyByte(), []byte(msg.Payload)); runs.Add(1) == 1 {
+		assert.Equal(s.t, everyByte(), []byte(msg.Payload))
+		if runs.Add(1) == 1 {
 			return errors.New("unavailable")
 		}
 		return s.effect(msg)
@@ -69,15 +70,19 @@ func accepted(s *service) {
 // deliversOnce stores each message twice. Different statements handle single messages, batches and ordering keys.
 func (s *service) deliversOnce(store func(...outboxstore.Envelope), got *recorder) {
 	payloads := [][]byte{everyByte(), nil, {}, []byte(`{"a": 1}`)}
-	want, stored := &recorder{}, 0
+	want := &recorder{}
+	stored := 0
 	for _, key := range []string{"", awkward} {
 		for _, size := range []int{1, 1, 1, 1, 12} {
 			var batch []outboxstore.Envelope
 			for range size {
 				e := envelope(fmt.Sprint(stored), payloads[stored%len(payloads)])
-				e.OrderingKey, e.Tenant, e.Message.Metadata["text"] = key, key, awkward
+				e.OrderingKey = key
+				e.Tenant = key
+				e.Message.Metadata["text"] = awkward
 				require.NoError(s.t, want.handle(e.Message))
-				batch, stored = append(batch, e), stored+1
+				batch = append(batch, e)
+				stored = stored + 1
 			}
 			store(batch...)
 			store(batch...)
@@ -107,7 +112,8 @@ func times(s *service) {
 
 // Another replica's commit wakes a receiver that would not poll in time. A driver without notifications says so.
 func notification(s *service) {
-	poll, got := time.Hour, &recorder{}
+	poll := time.Hour
+	got := &recorder{}
 	if s.Polls {
 		poll = time.Second
 	}
@@ -147,7 +153,8 @@ func throttled(s *service) {
 	for i := range messages {
 		e := envelope(fmt.Sprint(i), nil)
 		if i%2 == 0 {
-			e.Tenant, e.OrderingKey = awkward, fmt.Sprint(i%3)
+			e.Tenant = awkward
+			e.OrderingKey = fmt.Sprint(i % 3)
 		}
 		s.accept(e)
 	}
@@ -167,7 +174,8 @@ func operator(s *service) {
 		return s.effect(msg)
 	}).send("a")
 	scheduled := envelope("b", []byte("personal"))
-	scheduled.Tenant, scheduled.DueAt = awkward, time.Now().Add(time.Hour)
+	scheduled.Tenant = awkward
+	scheduled.DueAt = time.Now().Add(time.Hour)
 	s.enqueue(scheduled)
 	s.accept(scheduled)
 
@@ -202,7 +210,8 @@ func operator(s *service) {
 func leaseInFullPool(s *service) {
 	const lease = 6 * time.Second
 	var calls atomic.Int32
-	leased, small := router.SubscriberConfig{Mode: router.Leased, Lease: lease}, s.replica(1)
+	leased := router.SubscriberConfig{Mode: router.Leased, Lease: lease}
+	small := s.replica(1)
 	other := s.serve(router.Config{}, leased, func(*message.Message) error { calls.Add(1); return nil })
 	awaitAck := small.serve(router.Config{}, leased, func(msg *message.Message) error {
 		return small.work.Do(msg.Context(), func(context.Context) error {
@@ -219,7 +228,8 @@ func leaseInFullPool(s *service) {
 
 // A repository's transaction and prepared statement commit or roll back with the handler.
 func ambient(s *service) {
-	db, insert := uow.Ambient(s.work), "INSERT INTO effects VALUES (?)"
+	db := uow.Ambient(s.work)
+	insert := "INSERT INTO effects VALUES (?)"
 	s.t.Cleanup(func() { _ = db.Close() })
 	if s.onPostgres() {
 		insert = "INSERT INTO effects VALUES ($1)"
@@ -241,7 +251,8 @@ func ambient(s *service) {
 		return tx.Commit()
 	}
 	b := s.serve(router.Config{Retry: oneAttempt}, router.SubscriberConfig{}, func(msg *message.Message) error {
-		if assert.NoError(s.t, save(msg.Context(), msg.UUID)); msg.UUID == "declined" {
+		assert.NoError(s.t, save(msg.Context(), msg.UUID))
+		if msg.UUID == "declined" {
 			return errors.New("declined")
 		}
 		return nil

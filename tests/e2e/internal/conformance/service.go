@@ -145,7 +145,8 @@ func (s *service) await(what string, done func() bool) {
 
 // start runs a router until the test ends.
 func (s *service) start(cfg router.Config, from message.Subscriber, handle message.NoPublishHandlerFunc) {
-	cfg.Inbox, cfg.EnableInbox = s.inbox, router.On
+	cfg.Inbox = s.inbox
+	cfg.EnableInbox = router.On
 	if cfg.Publisher != nil {
 		cfg.Outbox = s.outbox
 	}

@@ -115,7 +115,8 @@ func (d dropping) Run() int {
 			}
 		})
 	}
-	if drops.Wait(); failed.Load() {
+	drops.Wait()
+	if failed.Load() {
 		return max(code, 1)
 	}
 	return code

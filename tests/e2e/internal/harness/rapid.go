@@ -13,7 +13,8 @@ import (
 // the defaults. Call it after [flag.Parse].
 func RapidDefaults(sequences, steps int) (defaultRun bool) {
 	if testing.Short() { // rapid then divides by these factors
-		sequences, steps = 5*sequences, 2*steps
+		sequences = 5 * sequences
+		steps = 2 * steps
 	}
 	setRapidDefault("nofailfile", true)
 	setRapidDefault("steps", steps)

@@ -19,7 +19,8 @@ func ThrottleSearch(d dialect.Dialect, statement string, args ...any) (name stri
 		args[2] = sqlrun.JSON([]map[string]any{{"tenant": args[2], "due": 0, "seq": 0, "others": 0}})
 		markColumns = []any{new(int64), new(int64)}
 	case "newest":
-		args, markColumns = append(args, 0, false), []any{new(int64), new(int64)}
+		args = append(args, 0, false)
+		markColumns = []any{new(int64), new(int64)}
 	case "oldest":
 		args = append(args, 0, 0, args[3])
 	case "heads":

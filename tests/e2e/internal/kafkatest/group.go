@@ -28,7 +28,9 @@ func Members(ctx context.Context, client *kgo.Client, group string) (members map
 // Evict removes a member from its group, as a session timeout does. The member may already have left.
 func Evict(ctx context.Context, client *kgo.Client, group, member string) error {
 	request := kmsg.NewPtrLeaveGroupRequest()
-	request.Group, request.MemberID, request.Members = group, member, []kmsg.LeaveGroupRequestMember{{MemberID: member}}
+	request.Group = group
+	request.MemberID = member
+	request.Members = []kmsg.LeaveGroupRequestMember{{MemberID: member}}
 	_, err := request.RequestWith(ctx, client)
 	return err
 }

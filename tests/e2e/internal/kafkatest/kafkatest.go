@@ -82,7 +82,8 @@ func (topic *Topic) Delete(t testing.TB) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), patience)
 	defer cancel()
 	request := kmsg.NewPtrDeleteTopicsRequest()
-	request.TopicNames, request.Topics = []string{topic.Name}, []kmsg.DeleteTopicsRequestTopic{{Topic: &topic.Name}}
+	request.TopicNames = []string{topic.Name}
+	request.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic.Name}}
 	response, err := request.RequestWith(ctx, topic.Client)
 	require.NoError(t, err)
 	require.NoError(t, kerr.ErrorForCode(response.Topics[0].ErrorCode))

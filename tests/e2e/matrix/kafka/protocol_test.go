@@ -56,14 +56,17 @@ func rollingRestarts(s *service, e endpoint) {
 		}
 		return nil
 	}
-	publisher, want, total := s.publisher(e), map[string][]string{}, 0
+	publisher := s.publisher(e)
+	want := map[string][]string{}
+	total := 0
 	publishRound := func() {
 		for range 10 {
 			for _, letter := range keys {
 				key := string(letter)
 				id := fmt.Sprint(key, len(want[key])+1)
 				s.publish(publisher, id)
-				want[key], total = append(want[key], id), total+1
+				want[key] = append(want[key], id)
+				total = total + 1
 			}
 		}
 	}
@@ -105,7 +108,8 @@ func byKey(ids []string) map[string][]string {
 
 // idleMember checks that a replica without a partition is ready, and that it takes over.
 func idleMember(s *service, e endpoint) {
-	publisher, first := s.publisher(e), s.start(e)
+	publisher := s.publisher(e)
+	first := s.start(e)
 	s.requireDelivery(publisher, first)
 	second := s.start(e)
 	s.awaitAssignment(2)

@@ -45,7 +45,8 @@ func startSecured(t *testing.T) secured {
 	require.NoError(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	require.NoError(t, err)
-	chain, roots := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}), x509.NewCertPool()
+	chain := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
+	roots := x509.NewCertPool()
 	require.True(t, roots.AppendCertsFromPEM(chain))
 
 	oneLine := func(text []byte) string { return strings.ReplaceAll(string(text), "\n", `\n`) }
@@ -92,7 +93,9 @@ type user struct {
 // newUser creates a user without ACLs, and waits until it can log in.
 func (b secured) newUser(s *service, m mechanism) user {
 	const iterations = 4096
-	name, password, salt := "user_"+rand.Text(), rand.Text(), []byte(rand.Text())
+	name := "user_" + rand.Text()
+	password := rand.Text()
+	salt := []byte(rand.Text())
 	hash := sha512.New
 	if m == scramSHA256 {
 		hash = sha256.New
@@ -130,7 +133,8 @@ var (
 
 // grant adds the ACLs, and waits until the broker enforces them.
 func (u user) grant(acls ...acl) user {
-	s, principal := u.service, "User:"+u.name
+	s := u.service
+	principal := "User:" + u.name
 	for _, a := range acls {
 		create := kmsg.NewPtrCreateACLsRequest()
 		create.Creations = []kmsg.CreateACLsRequestCreation{{
@@ -142,7 +146,10 @@ func (u user) grant(acls ...acl) user {
 		require.NoError(s.t, kerr.ErrorForCode(created.Results[0].ErrorCode))
 
 		describe := kmsg.NewPtrDescribeACLsRequest()
-		describe.ResourceType, describe.Principal, describe.Operation, describe.PermissionType = a.resource, &principal, a.operation, kmsg.ACLPermissionTypeAllow
+		describe.ResourceType = a.resource
+		describe.Principal = &principal
+		describe.Operation = a.operation
+		describe.PermissionType = kmsg.ACLPermissionTypeAllow
 		s.await(func() error {
 			described, err := describe.RequestWith(s.t.Context(), s.Client)
 			if err == nil && len(described.Resources) == 0 {

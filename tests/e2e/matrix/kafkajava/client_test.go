@@ -146,12 +146,14 @@ func (j *java) testRecordsFromJava(t *testing.T) {
 
 func (j *java) testRecordsToJava(t *testing.T) {
 	topic := kafkatest.New(t, 1)
-	records, keys := nullAndEmpty(), keyMarshaler{}
+	records := nullAndEmpty()
+	keys := keyMarshaler{}
 	var messages []*message.Message
 	for i, r := range records {
 		msg := message.NewMessage(fmt.Sprint("message-", i), r.Value)
 		msg.Metadata = message.Metadata{"empty": "", "binary": binary, "größe": "注文"}
-		keys[msg.UUID], messages = r.Key, append(messages, msg)
+		keys[msg.UUID] = r.Key
+		messages = append(messages, msg)
 	}
 	publish(t, topic, kafka.PublisherConfig{Marshaler: keys}, messages...)
 
@@ -171,7 +173,8 @@ func (j *java) testRecordsToJava(t *testing.T) {
 
 func (j *java) testTransactions(t *testing.T) {
 	topic := kafkatest.New(t, 2)
-	a, b := topic.Name+"_a", topic.Name+"_b"
+	a := topic.Name + "_a"
+	b := topic.Name + "_b"
 	var offsets int64 // each record takes one, and each transaction takes one in every partition that it wrote to
 	send := func(producer string, partition int32, value string) {
 		j.send(t, producer, topic.Name, record{Partition: partition, Key: fmt.Append(nil, partition), Value: []byte(value)})

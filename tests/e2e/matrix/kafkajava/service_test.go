@@ -133,7 +133,8 @@ func (keys keyMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Recor
 
 func publish(t *testing.T, topic *kafkatest.Topic, cfg kafka.PublisherConfig, messages ...*message.Message) {
 	t.Helper()
-	cfg.Brokers, cfg.Timeout = topic.Brokers, fixture.Timeout
+	cfg.Brokers = topic.Brokers
+	cfg.Timeout = fixture.Timeout
 	publisher, err := kafka.NewPublisher(cfg, testlog.New())
 	require.NoError(t, err)
 	defer publisher.Close()

@@ -78,7 +78,8 @@ func TestA19_WriterIsKilled(t *testing.T) {
 // testFailover makes the writer, the first node, fail under load. New connections go to the second.
 func (c topology) testFailover(t *testing.T, fail func(*testing.T, topology, service)) {
 	const n = 300
-	nodes, b := c.deploy(t), newBroker()
+	nodes := c.deploy(t)
+	b := newBroker()
 	var writer atomic.Int64
 	s := behindProxy(t, nodes, func() int { return int(writer.Load()) })
 	failed := make(chan struct{})

@@ -42,7 +42,8 @@ func withMigration(t *testing.T, statement string) dialect.Dialect {
 // startSlowMigration returns when the migration is running on node. The result cancels the
 // migration and returns its error.
 func startSlowMigration(t *testing.T, node service, connections int) (cancel func() error) {
-	d, db := withMigration(t, `DO SLEEP(120)`), open(t, node.dsn).db
+	d := withMigration(t, `DO SLEEP(120)`)
+	db := open(t, node.dsn).db
 	db.SetMaxOpenConns(connections)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -69,7 +70,8 @@ func (c topology) testCanceledMigration(t *testing.T) {
 
 // A running migration renews its lock row. The row of a killed process expires.
 func (c topology) testKilledMigration(t *testing.T) {
-	nodes, quick := c.deploy(t), withMigration(t, `DO 1`)
+	nodes := c.deploy(t)
+	quick := withMigration(t, `DO 1`)
 	cancel := startSlowMigration(t, nodes[0], 2)
 	expiry := nodes[0].count(t, `SELECT expires_at FROM inbox_schema_lock`)
 

@@ -212,7 +212,8 @@ func (b *broker) on(topic string) (ids []string) {
 	seen := map[string]bool{}
 	for _, id := range b.published[topic] {
 		if !seen[id] {
-			seen[id], ids = true, append(ids, id)
+			seen[id] = true
+			ids = append(ids, id)
 		}
 	}
 	return ids

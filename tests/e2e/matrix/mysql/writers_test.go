@@ -96,7 +96,8 @@ func (c topology) testIgnoredConflict(t *testing.T) {
 
 func (c topology) testConflictIsRetried(t *testing.T) {
 	const n = 200
-	nodes, b := c.deploy(t), newBroker()
+	nodes := c.deploy(t)
+	b := newBroker()
 	for _, node := range nodes {
 		node.run(t, b, router.SubscriberConfig{}, func(msg *message.Message) error { return write(msg.Context(), increment) })
 	}
@@ -109,7 +110,8 @@ func (c topology) testConflictIsRetried(t *testing.T) {
 // testLeases takes a lease on one node and completes it on another.
 func (c topology) testLeases(t *testing.T) {
 	const n = 200
-	nodes, b := c.deploy(t), newBroker()
+	nodes := c.deploy(t)
+	b := newBroker()
 	var connections, runs atomic.Int64
 	s := behindProxy(t, nodes, func() int { return int(connections.Add(1)) % len(nodes) })
 	s.run(t, b, router.SubscriberConfig{Mode: router.Leased}, func(*message.Message) error {
@@ -148,7 +150,8 @@ func accepted(id string) inboxstore.Envelope {
 
 func (c topology) testOrder(t *testing.T) {
 	const n = 300
-	nodes, b := c.deploy(t), newBroker()
+	nodes := c.deploy(t)
+	b := newBroker()
 	var want []string
 	for i := range n {
 		want = append(want, fmt.Sprint(i))

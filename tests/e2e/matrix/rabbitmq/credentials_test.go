@@ -42,7 +42,9 @@ func TestC6_ClusterCredentials(t *testing.T) {
 		return brokerFile(t, content)
 	}
 	// The first node's certificate has a different name than those of the other nodes.
-	byName, byIP, client := testutil.NewCertificate(t, "localhost"), testutil.NewCertificate(t, "127.0.0.1"), testutil.NewCertificate(t, "guest")
+	byName := testutil.NewCertificate(t, "localhost")
+	byIP := testutil.NewCertificate(t, "127.0.0.1")
+	client := testutil.NewCertificate(t, "guest")
 	tlsHosts := make([]string, 3)
 	cluster := servicetest.RabbitMQCluster(t, services.RabbitMQOptions{
 		Nodes: 3, Plugins: []string{"rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl"},
@@ -100,7 +102,8 @@ auth_oauth2.signing_keys.test = %s`, port, copyOf(own.CertFile), copyOf(own.KeyF
 			token, err := signedToken(signer, time.Now().Add(10*time.Second))
 			return "", token, err
 		}
-		cfg, log := wmamqp.NewDurableQueueConfig(connection.AmqpURI), testlog.New()
+		cfg := wmamqp.NewDurableQueueConfig(connection.AmqpURI)
+		log := testlog.New()
 		idle, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, Credentials: token}, log)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, idle.Close()) }()

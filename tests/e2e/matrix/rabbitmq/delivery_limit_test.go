@@ -145,7 +145,8 @@ func queryInt(t *testing.T, db *sql.DB, query string) (n int) {
 // requireCharged waits until each of n messages has had exactly one effect.
 func requireCharged(t *testing.T, db *sql.DB, n int) {
 	assert.Eventually(t, func() bool { return queryInt(t, db, `SELECT count(DISTINCT id) FROM charges`) == n }, limitDeadline, 100*time.Millisecond)
-	charged, effects := queryInt(t, db, `SELECT count(DISTINCT id) FROM charges`), queryInt(t, db, `SELECT count(*) FROM charges`)
+	charged := queryInt(t, db, `SELECT count(DISTINCT id) FROM charges`)
+	effects := queryInt(t, db, `SELECT count(*) FROM charges`)
 	t.Logf("sent=%d lost=%d double=%d", n, n-charged, effects-charged)
 	require.Equal(t, []int{n, n}, []int{charged, effects})
 }
@@ -208,7 +209,8 @@ func TestA23_B6_AttemptsOutlastTheDeliveryLimit(t *testing.T) {
 func TestA19_A23_RestartAfterALongDatabaseOutage(t *testing.T) {
 	t.Parallel()
 	const messages = 10
-	b, log := billing{Batch: 100}, testlog.New()
+	b := billing{Batch: 100}
+	log := testlog.New()
 	db := b.setUp(t)
 	database, dsn := proxytest.NewURL(t, b.DSN)
 	broker, url := proxytest.NewURL(t, b.URL)

@@ -93,7 +93,8 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 	load, stop := context.WithCancel(t.Context())
 	loading.Go(func() {
 		for i := 0; load.Err() == nil; i++ {
-			ctx, id := context.Background(), fmt.Sprint(i)
+			ctx := context.Background()
+			id := fmt.Sprint(i)
 			_, err := db.ExecContext(ctx, "INSERT INTO sent (id) VALUES ($1)", id)
 			assert.NoError(t, err)
 			_, err = outbox.AppendOwn(ctx, outboxstore.Envelope{Topic: s.queue, Message: message.NewMessage(id, nil)})

@@ -35,7 +35,8 @@ const (
 func buildExample(t *testing.T) (program string) {
 	program = filepath.Join(t.TempDir(), "shards")
 	build := exec.Command("go", "build", "-o", program, "./examples/shards")
-	build.Dir, build.Env = root, append(os.Environ(), "GOWORK=")
+	build.Env = append(os.Environ(), "GOWORK=")
+	build.Dir = root
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return program

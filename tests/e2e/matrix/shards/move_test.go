@@ -104,7 +104,8 @@ func TestMoveCopiesRowsWithAndWithoutATenant(t *testing.T) {
 		"without the copy":   {skipCopy: true, runs: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			source, target := newShard(t), newShard(t)
+			source := newShard(t)
+			target := newShard(t)
 			receipt := func(msg *message.Message) ([]*message.Message, error) {
 				return []*message.Message{message.NewMessage("receipt-"+msg.UUID, nil)}, nil
 			}

@@ -19,14 +19,16 @@ func TestOneShardIsStoppedForAMinute(t *testing.T) {
 	shardB := servicetest.PrivatePostgres(t)
 	cluster := servicetest.RabbitMQCluster(t, services.RabbitMQOptions{Nodes: 3})
 	d := deploy(t, cluster, servicetest.PostgresDSN(t), shardB.URL, "acme=a", "globex=b")
-	first, second := d.startReplica(t, "a", "b"), d.startReplica(t, "a", "b")
+	first := d.startReplica(t, "a", "b")
+	second := d.startReplica(t, "a", "b")
 	stopProducing := d.produce(t, "acme", "globex")
 	d.awaitCharged(t, "a", "acme")
 	d.awaitCharged(t, "b", "globex")
 
 	// keepsWorking requires shard a to catch up with the producer every second, while b is down.
 	keepsWorking := func(phase string, duration time.Duration) {
-		before, slowest := count(t, d.dbs["a"], "charges"), time.Duration(0)
+		before := count(t, d.dbs["a"], "charges")
+		slowest := time.Duration(0)
 		for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(time.Second) {
 			began := time.Now()
 			d.awaitCharged(t, "a", "acme")
